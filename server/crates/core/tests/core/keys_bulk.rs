@@ -55,7 +55,8 @@ async fn an_export_has_every_byte_of_one_revision_and_no_masked_value() {
     assert_eq!((records(&file, FileFormat::Ndjson).len(), left_out), (1, 0));
     let trail = stage.audit("key.export").await;
     assert!(trail.iter().any(|row| row.contains("with masked values")), "{trail:?}");
-    assert!(trail.iter().all(|row| row.contains("keys at revision")), "{trail:?}");
+    let counts: Vec<_> = trail.iter().filter_map(|row| Some(row.split_once(" at revision ")?.0)).collect();
+    assert_eq!(counts, ["1 key", "302 keys", "302 keys", "302 keys", "302 keys"], "{trail:?}");
 }
 
 #[tokio::test]
