@@ -107,7 +107,8 @@ impl Console {
         let (from, to) = (self.key_settings_of(&of.from).await?, self.key_settings_of(&of.cluster).await?);
         let bared = from.would_bare(&of.prefix, of.target(), &to);
         let ranges: Vec<_> = bared.into_iter().map(|key| (key.0.clone(), key.end().map(|end| end.0))).collect();
-        if !ranges.is_empty() && self.count(&of.from, &ranges, 0).await? > 0 {
+        // At the revision that is copied: what was deleted since is still there.
+        if self.count(&of.from, &ranges, of.revision.unwrap_or_default().0).await? > 0 {
             let why = "Masked values are among them, and there they would not be masked: choose a prefix whose values are masked too";
             return Err(Problem::field("to_prefix", why).into());
         }

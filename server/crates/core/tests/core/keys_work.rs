@@ -215,6 +215,13 @@ async fn masked_values_are_not_copied_to_where_everybody_reads_them() {
         assert!(refused.message_for("to_prefix").is_some_and(|why| why.contains("Masked values")), "{refused:?}");
     }
     assert!(copy("/registry/secrets/", "/registry/secrets/old/").await.is_ok());
+
+    let then = stage.revision().await;
+    stage.etcd.client(0).canary_delete(b"/registry/secrets/a", CALL).await.expect("deleted");
+    let mut params = copy("/registry/", "/old/").await.expect("there are none any more").params;
+    params["revision"] = json!(then.to_string());
+    let refused = plan(&stage, &Actor::cli(), "copy_keys", params).await.expect_err("there was one then");
+    assert!(refused.message_for("to_prefix").is_some_and(|why| why.contains("Masked values")), "{refused:?}");
 }
 
 #[tokio::test]
