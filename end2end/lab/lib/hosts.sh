@@ -93,7 +93,12 @@ create() {
     cat "$LAB/key.pub" "$LAB/authorized_keys" 2>/dev/null >"$r/$u/.ssh/authorized_keys" || true
     chown -R --reference="$r/$u" "$r/$u/.ssh"
   done
-  ssh-keygen -q -A -f "$r" >/dev/null
+  # Tests make hosts by the hundred: RSA keys of the default size and the default key exchange took a quarter of their processor time.
+  for h in ed25519:256 ecdsa:256 rsa:2048; do
+    rm -f "$r/etc/ssh/ssh_host_${h%:*}_key"
+    ssh-keygen -q -N "" -t "${h%:*}" -b "${h#*:}" -f "$r/etc/ssh/ssh_host_${h%:*}_key"
+  done
+  echo "KexAlgorithms curve25519-sha256" >"$r/etc/ssh/sshd_config.d/exchange.conf"
   touch "$LAB/known_hosts"
   sed -i "/^$(ip_of "$i") /d" "$LAB/known_hosts"
   for h in "$r"/etc/ssh/ssh_host_*_key.pub; do echo "$(ip_of "$i") $(cut -d' ' -f1,2 "$h")"; done >>"$LAB/known_hosts"
