@@ -21,7 +21,7 @@ network() {
   mountpoint -q "$CG" || mount -t cgroup2 none "$CG"
   mkdir -p "$CG/lab"
   if ! ip link show lab0 &>/dev/null; then
-    ip link add lab0 type bridge
+    ip link add lab0 address 02:00:00:00:00:01 type bridge # or it takes that of a cable, and another one when that goes
     ip addr add "$NET.1/24" dev lab0
     ip link set lab0 up
   fi
@@ -30,12 +30,17 @@ network() {
   fi
 }
 
+# Whenever an address of this machine comes or goes, browsers on it drop what they are loading (ERR_NETWORK_CHANGED), and a cable would
+# get a link-local one each time that it comes up.
+no_address() { [[ ! -d /proc/sys/net/ipv6 ]] || ip link set "$1" addrgenmode none; }
+
 cable() { # network namespace and cable of host I; kept while the host is off
   local i=$1
   ip link show "v$i" &>/dev/null && return
   ip netns add "lab$i"
   # A reinstalled machine keeps its network card: with another one, neighbours would talk to the old one for up to a minute.
   ip link add "v$i" type veth peer name eth0 address "02:00:00:00:00:1$i" netns "lab$i"
+  no_address "v$i"
   ip -n "lab$i" addr add "$(ip_of "$i")/24" dev eth0
   ip -n "lab$i" link set lo up
   ip -n "lab$i" link set eth0 up
@@ -65,6 +70,7 @@ slow() { # no netem in this kernel: a small relay between the cable and the brid
   local i=$1 ms=$2 loss=${3:-0}
   unslow "$i"
   ip link add "s$i" type veth peer name "b$i"
+  no_address "s$i"; no_address "b$i"
   ip link set "b$i" master lab0 up
   ip link set "v$i" nomaster arp off
   ip link set "s$i" arp off up
