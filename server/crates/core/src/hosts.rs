@@ -301,17 +301,12 @@ fn taken(error: StoreError, prefix: &str) -> CoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, clock::SystemClock};
+    use crate::testing::a_console;
     use quorate_domain::{ClusterId, ClusterRole, Rights, Role, RoleIn, Timestamp};
-    use quorate_store::{MasterKey, Store};
-    use std::sync::Arc;
 
     #[tokio::test]
     async fn a_host_carries_no_member_of_a_cluster_that_is_not_seen() {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store, Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (_dir, console) = a_console().await;
         let (gone, seen) = (ClusterId::from_random([1; 10]), ClusterId::from_random([2; 10]));
         let row = |cluster: &ClusterId| {
             let target = SshTarget::parse("root@10.0.0.1").expect("a target");

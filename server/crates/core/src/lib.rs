@@ -37,6 +37,8 @@ pub mod sessions;
 pub mod setup;
 pub mod snapshots;
 pub mod ssh_keys;
+#[cfg(test)]
+mod testing;
 mod throwaways;
 pub mod tokens;
 pub mod users;

@@ -350,16 +350,12 @@ pub(crate) fn vault_problem(error: VaultError) -> CoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, clock::SystemClock};
-    use quorate_store::{MasterKey, Store};
-    use std::sync::Arc;
+    use crate::testing::a_console;
 
     #[tokio::test]
     async fn what_an_operation_saves_goes_where_nothing_is_known_to_be_wrong() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (dir, console) = a_console().await;
+        let store = &console.store;
         console.have_a_vault().await.expect("the first");
         let first = console.default_vault().await.expect("the oldest").vault.id;
         let place = VaultPlace::Local { directory: dir.path().join("second").display().to_string() };

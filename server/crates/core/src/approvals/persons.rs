@@ -165,13 +165,11 @@ fn changed(of: &Standing) -> CoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, clock::SystemClock, permit::act};
+    use crate::{permit::act, testing::a_console};
     use quorate_domain::{
         ApprovalId, ClusterId, Role, Timestamp, plan::OperationClass, tokens::CreateToken, users::UserSummary,
     };
-    use quorate_store::{MasterKey, Store};
     use secrecy::{ExposeSecret, SecretString};
-    use std::sync::Arc;
 
     fn request(of: &UserId) -> ApprovalRequest {
         ApprovalRequest {
@@ -207,10 +205,8 @@ mod tests {
 
     #[tokio::test]
     async fn what_one_of_both_loses_while_the_plan_is_made_counts() {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (_dir, console) = a_console().await;
+        let store = &console.store;
         let manage = console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("a permit");
         let tokens = console.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("a permit");
         let password = || SecretString::from("tide lamp orbit fig");

@@ -1,7 +1,7 @@
 //! Whose turn it is, how long is waited, and a fence that got stuck.
 
 use super::*;
-use crate::{Config, clock::SystemClock};
+use crate::testing::a_console;
 use quorate_domain::{
     ClusterId, OperationId, Timestamp,
     host::{Contact, Elevation, Trust},
@@ -9,9 +9,7 @@ use quorate_domain::{
     plan::OperationClass,
 };
 use quorate_operations::plan::{Lane, Step};
-use quorate_store::{MasterKey, Store};
 use quorate_testkit::until::until;
-use std::sync::Arc;
 
 fn host() -> HostSummary {
     HostSummary {
@@ -98,10 +96,8 @@ fn a_fence_that_gets_stuck_again_and_again_is_tried_less_often_and_never_given_u
 
 #[tokio::test]
 async fn a_stuck_fence_goes_on_in_the_name_of_the_console_and_one_that_works_is_left_alone() {
-    let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-    let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-    let store = Store::open(dir.path(), key).await.expect("a store");
-    let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+    let (_dir, console) = a_console().await;
+    let store = &console.store;
     console.bring_up().await.expect("up");
     let plan = Plan {
         kind: KIND.into(),

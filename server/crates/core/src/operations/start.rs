@@ -228,11 +228,9 @@ fn busy(by: &OperationId, what: &str) -> CoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, clock::SystemClock};
+    use crate::testing::a_console;
     use quorate_domain::{Timestamp, fleet::NewMaintenance, operation::LogKind, plan::OperationClass};
     use quorate_operations::plan::{Lane, Step};
-    use quorate_store::{MasterKey, Store};
-    use std::sync::Arc;
 
     fn plan(kind: &str, cluster: &ClusterId) -> Plan {
         Plan {
@@ -256,10 +254,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_rescue_takes_over_what_rests_stuck_in_one_transaction_and_nothing_else_does() {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (_dir, console) = a_console().await;
+        let store = &console.store;
         console.bring_up().await.expect("up");
         let cluster = ClusterId::from_random([7; 10]);
         let engine = &console.runtime().expect("up").engine;
@@ -291,10 +287,8 @@ mod tests {
 
     #[tokio::test]
     async fn under_somebody_elses_maintenance_what_rests_is_only_ended() {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (_dir, console) = a_console().await;
+        let store = &console.store;
         console.bring_up().await.expect("up");
         let (cluster, now) = (ClusterId::from_random([5; 10]), console.now());
         let row = console.runtime().expect("up").engine.row(&plan("rolling_restart", &cluster), "ada", cluster.clone());
@@ -320,10 +314,8 @@ mod tests {
 
     #[tokio::test]
     async fn what_runs_or_rests_is_steered_by_one_person_although_its_start_took_two() {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (_dir, console) = a_console().await;
+        let store = &console.store;
         console.bring_up().await.expect("up");
         let engine = &console.runtime().expect("up").engine;
         for (n, choice) in [(1, Choice::Retry), (2, Choice::Undo), (3, Choice::HandOver)] {

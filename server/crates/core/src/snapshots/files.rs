@@ -190,19 +190,16 @@ impl Console {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, clock::SystemClock};
+    use crate::testing::a_console;
     use futures::stream;
     use quorate_domain::{Timestamp, snapshots::Origin, wide::Wide};
-    use quorate_store::{MasterKey, Store};
     use quorate_vault::Shape;
     use std::convert::Infallible;
 
     #[tokio::test]
     async fn what_was_fetched_once_is_there_for_every_host_whatever_becomes_of_the_vault() {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (dir, console) = a_console().await;
+        let store = &console.store;
         console.bring_up().await.expect("up");
         let vault = console.default_vault().await.expect("a vault");
         let place = console.place(&vault).await.expect("its place");

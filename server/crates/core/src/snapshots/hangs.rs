@@ -78,18 +78,14 @@ impl Console {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, clock::SystemClock, snapshots::locked};
+    use crate::{snapshots::locked, testing::a_console};
     use quorate_domain::{Timestamp, snapshots::Origin};
-    use quorate_store::{MasterKey, Store};
-    use std::sync::Arc;
     use tokio::{sync::oneshot, task::yield_now};
 
     #[tokio::test]
     async fn nobody_waits_for_a_disk_that_hangs_and_nothing_is_begun_there_until_it_answers() {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (_dir, console) = a_console().await;
+        let store = &console.store;
         console.bring_up().await.expect("up");
         let vault = console.default_vault().await.expect("a vault").vault;
         let by = ("ada".to_owned(), Origin::Asked);

@@ -198,17 +198,13 @@ async fn whole(place: &Place, row: &Snapshot) -> Result<Option<Manifest>, VaultE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, clock::SystemClock};
+    use crate::testing::a_console;
     use quorate_domain::{OperationId, Timestamp};
-    use quorate_store::{MasterKey, Store};
-    use std::sync::Arc;
 
     #[tokio::test]
     async fn an_operation_that_waits_for_what_an_ended_console_was_taking_hears_of_its_end() {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store.clone(), Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+        let (_dir, console) = a_console().await;
+        let store = &console.store;
         console.bring_up().await.expect("up");
         let vault = console.default_vault().await.expect("a vault").vault;
         let mut ended = console.runtime().expect("up").snapshots.ended.subscribe();

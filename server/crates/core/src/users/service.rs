@@ -52,16 +52,13 @@ pub(super) fn check_person(row: &UserRow) -> Result<(), CoreError> {
 mod tests {
     use super::*;
     use crate::{
-        Config,
         actor::{Actor, Via},
-        clock::SystemClock,
         permit::act,
         sessions::{Halfway, ProvedBy},
+        testing::a_console,
     };
     use quorate_domain::{ClusterId, ClusterRole, ProblemKind, RoleIn, Scope, UserId};
-    use quorate_store::{MasterKey, Store};
     use secrecy::SecretString;
-    use std::sync::Arc;
 
     const PASSWORD: &str = "tide lamp orbit fig";
 
@@ -74,14 +71,6 @@ mod tests {
         tx.insert_user(&row).await.expect("inserted");
         tx.commit().await.expect("commits");
         (row.id, row.auth_epoch)
-    }
-
-    async fn a_console() -> (tempfile::TempDir, Console) {
-        let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let console = Console::new(store, Arc::new(SystemClock), Config::new(dir.path().to_owned()));
-        (dir, console)
     }
 
     #[tokio::test]

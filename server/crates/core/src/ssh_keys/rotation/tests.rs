@@ -1,10 +1,9 @@
 //! What the console notes of its keys. What hosts do with them is the lab tests' business.
 
 use super::*;
-use crate::{Config, clock::SystemClock};
+use crate::testing::console_in;
 use quorate_domain::host::{HostKey, Trust};
 use quorate_operations::executor::TRIES;
-use quorate_store::{MasterKey, Store};
 use serde_json::json;
 use std::sync::{
     Arc,
@@ -25,9 +24,7 @@ fn host(n: u8, name: &str, trusted: bool) -> HostSummary {
 }
 
 async fn up(dir: &TempDir) -> Console {
-    let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-    let store = Store::open(dir.path(), key).await.expect("a store");
-    let console = Console::new(store, Arc::new(SystemClock), Config::new(dir.path().to_owned()));
+    let console = console_in(dir.path()).await;
     console.bring_up().await.expect("up");
     console
 }
