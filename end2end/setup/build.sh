@@ -1,5 +1,5 @@
 #!/bin/bash
-# build.sh [release] - everything that runs: browser half, site folder, the quorate binary (which embeds the site).
+# build.sh [release|tests] - everything that runs: browser half, site folder, the quorate binary (which embeds the site).
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 profile=(); [[ ${1:-} != release ]] || profile=(--release)
@@ -19,7 +19,12 @@ else
   # shellcheck disable=SC2086
   cargo $wasm "${frontend[@]}"
 fi
-# Without -p: features are then resolved for all default members, so that these builds and the tests share what they compile.
+# Without -p: features are then resolved for all default members, so that these builds share what they compile.
 cargo build --bin quorate-bundle
 target/debug/quorate-bundle "${bundle[@]}"
-cargo build "${profile[@]}" --bin quorate
+if [[ ${1:-} = tests ]]; then
+  # The binary comes with its tests. They turn on more features of dependencies: built apart, most of the server would be compiled twice.
+  cargo nextest run --no-run
+else
+  cargo build "${profile[@]}" --bin quorate
+fi

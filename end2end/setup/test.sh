@@ -37,7 +37,7 @@ if [[ $MODE = unit ]]; then
   fi
   rm -rf target/nextest target/playwright
   trap finish EXIT
-  phase "build" end2end/setup/build.sh
+  phase "build" end2end/setup/build.sh tests
   phase "Rust tests without hosts" rust_tests unit
   exit
 fi
@@ -51,12 +51,12 @@ rm -rf target/nextest target/playwright
 trap finish EXIT
 
 if [[ $MODE = soak ]]; then
-  phase "build" end2end/setup/build.sh
+  phase "build" end2end/setup/build.sh tests
   phase "hosts" lab_up "$OWNER" "$HOSTS"
   phase "soak" rust_tests soak
 else
   phase "lint" end2end/setup/lint.sh
-  phase "build" end2end/setup/build.sh
+  phase "build" end2end/setup/build.sh tests
   phase "hosts" lab_up "$OWNER" "$HOSTS"
   phase "Rust tests" rust_tests default
   phase "doc tests" cargo test --doc --quiet
