@@ -255,6 +255,13 @@ impl Live {
         });
     }
 
+    /// Calls `read` once, as soon as the stream is open: no listener hears what changed between the reading of a page's data and then.
+    pub(crate) fn catch_up(self, read: Callback<()>) {
+        Effect::new(move |done: Option<bool>| {
+            done == Some(true) || (self.link() == Link::Live && untrack(|| read.try_run(())).is_some())
+        });
+    }
+
     /// For whoever hears a `Hello`: whether there was no stream before it (a hidden tab, a restart of the console), and not only another
     /// one for a moment, as for [`Live::watch`].
     pub(crate) fn was_away(self) -> bool {

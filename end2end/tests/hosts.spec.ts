@@ -73,6 +73,24 @@ test("what is pasted, chosen and ticked before the page is live is kept, and is 
   await expect(destructive).toBeChecked();
 });
 
+test("what becomes of a host while a page is on its way is shown", async ({ page, console: server, wipedHosts }) => {
+  const [host] = await server.api.addLabHosts([wipedHosts[0].number]);
+  await logIn(page, server.logins.admin);
+  /** Labels the host after the console has answered `request`, and before the page has that answer. */
+  const missed = async (label: string, request: string, go: () => Promise<void>) => {
+    await page.route(request, async (route) => {
+      const response = await route.fetch();
+      await server.api.call("PUT", `/hosts/${host.id}/labels`, [label]);
+      await route.fulfill({ response });
+    }, { times: 1 });
+    await go();
+    await expect(page.getByText(label).first()).toBeVisible();
+  };
+  await missed("by=link", "**/rpc/all_hosts*", () => page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Hosts" }).click());
+  await missed("by=load", "**/pkg/quorate.wasm", () => open(page, "/hosts"));
+  await missed("by=own", "**/pkg/quorate.wasm", () => open(page, `/hosts/${host.id}`));
+});
+
 test("wrong lines are named by their number, and kept for correction", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/rpc/add_hosts"), ...refusal(400, "/rpc/add_hosts"));
   const [one, two] = wipedHosts;

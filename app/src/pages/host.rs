@@ -70,6 +70,7 @@ fn page(first: HostPage) -> AnyView {
             again.try_run(());
         }
     }));
+    Live::get().catch_up(again);
     let host = memo(move || page.with(|p| p.host.clone()));
     let list = memo(move || page.with(|p| p.checks.clone()));
     let tasks = memo(move || page.with(|p| p.tasks.clone()));

@@ -13,47 +13,75 @@ use std::time::Duration;
 /// For so long changes are gathered before they are read.
 const GATHERED: Duration = Duration::from_millis(300);
 
+/// What has to be read again.
+#[derive(Default, PartialEq)]
+struct Stale {
+    all: bool,
+    hosts: Vec<HostId>,
+}
+
 /// The list: a changed host is read again, and all of them when some changes may have been missed.
 pub(crate) fn live_hosts(hosts: Vec<HostSummary>) -> RwSignal<Vec<HostSummary>> {
-    let all = RwSignal::new(hosts);
-    let changed = StoredValue::new(Vec::new());
-    Live::get().listen(Callback::new(move |message| match message {
-        LiveMessage::HostChanged { host } => gather(all, changed, host),
-        LiveMessage::Hello { .. } => spawn_local(async move {
-            if let Ok(hosts) = rpc::hosts::hosts().await {
-                let _ = all.try_set(hosts);
-            }
-        }),
+    let (all, stale, live) = (RwSignal::new(hosts), StoredValue::new(None), Live::get());
+    live.listen(Callback::new(move |message| match message {
+        LiveMessage::HostChanged { host } => gather(all, stale, Some(host)),
+        LiveMessage::Hello { .. } => gather(all, stale, None),
         _ => {}
     }));
+    live.catch_up(Callback::new(move |()| gather(all, stale, None)));
     all
 }
 
-fn gather(all: RwSignal<Vec<HostSummary>>, changed: StoredValue<Vec<HostId>>, host: HostId) {
-    let first = changed.try_update_value(|changed| {
-        let first = changed.is_empty();
-        if !changed.contains(&host) {
-            changed.push(host);
+/// Notes that one host has to be read again, or all. `stale` is none while no reading is due or under way.
+fn gather(all: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<Stale>>, host: Option<HostId>) {
+    stale.try_update_value(|noted| {
+        if noted.is_none() {
+            read_soon(all, stale);
         }
-        first
+        let noted = noted.get_or_insert_default();
+        match host {
+            Some(host) if noted.hosts.contains(&host) => {}
+            Some(host) => noted.hosts.push(host),
+            None => noted.all = true,
+        }
     });
-    if first == Some(true) {
-        let read = move || {
-            if let Some(hosts) = changed.try_update_value(std::mem::take) {
-                reread(all, hosts);
+}
+
+/// Reads what is stale, and only then what became so meanwhile: no slow answer takes the place of a newer one.
+fn read_soon(all: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<Stale>>) {
+    let read = async move {
+        let Some(due) = stale.try_update_value(|noted| noted.replace(Stale::default())).flatten() else { return };
+        if due.all {
+            read_all(all).await;
+        } else {
+            read_some(all, due.hosts).await;
+        }
+        stale.try_update_value(|noted| {
+            if noted.take_if(|noted| *noted == Stale::default()).is_none() {
+                read_soon(all, stale);
             }
-        };
-        set_timeout(read, GATHERED);
+        });
+    };
+    set_timeout(move || spawn_local(read), GATHERED);
+}
+
+async fn read_all(all: RwSignal<Vec<HostSummary>>) {
+    if let Ok(hosts) = rpc::hosts::hosts().await
+        && all.try_with_untracked(|all| *all != hosts) == Some(true)
+    {
+        all.set(hosts);
     }
 }
 
-/// Reads some hosts again; those that are gone leave the list.
+async fn read_some(all: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
+    if let Ok(found) = rpc::many_hosts::some_hosts(ids.clone()).await {
+        let _ = all.try_update(|all| replace(all, &ids, found));
+    }
+}
+
+/// Reads some hosts again at once; those that are gone leave the list.
 pub(crate) fn reread(all: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
-    spawn_local(async move {
-        if let Ok(found) = rpc::many_hosts::some_hosts(ids.clone()).await {
-            let _ = all.try_update(|all| replace(all, &ids, found));
-        }
-    });
+    spawn_local(read_some(all, ids));
 }
 
 /// Puts what was `found` of `ids` into the list, which stays in the order of names.
