@@ -132,6 +132,7 @@ test("a schedule says when it runs next, takes snapshots by itself, and can be d
   const schedules = region(page, "Schedules");
   await expect(schedules.getByRole("row", { name: /Every minute \(UTC\) on in \d+ s/ })).toBeVisible();
   await expect(rows(page).filter({ hasText: "schedule" }).filter({ hasText: /Good:|Proven:/ }).first()).toBeVisible({ timeout: 90_000 });
+  await expect(schedules.getByRole("row", { name: /Every minute \(UTC\) on in \d+ s (just now|\d+ s ago)/ })).toBeVisible();
   await shotsWideAndNarrow(page, "cluster-backups-scheduled");
 
   await schedules.getByRole("button", { name: "Drop…" }).click();

@@ -31,7 +31,7 @@ use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, ClusterId, SnapshotId, VaultId,
     live::LiveMessage,
-    snapshots::{Drill, Snapshot, SnapshotState, Vault},
+    snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault},
 };
 
 /// Everything below the cluster's head.
@@ -42,7 +42,7 @@ pub(crate) fn of_cluster(cluster: &ClusterId, page: BackupPage, drilled: Vec<Dri
     let drilled = RwSignal::new(drilled);
     let list = List::new(page.snapshots, Some(cluster));
     vaults::follow(vaults);
-    follow_drills(cluster.clone(), drilled);
+    follow(cluster.clone(), drilled, schedules);
     let again = Callback::new(move |()| live.backups().read_again());
     let uploading = RwSignal::new(false);
     let upload = Session::get().may_in(Some(cluster), Action::ManageSnapshots).then(|| {
@@ -62,8 +62,8 @@ pub(crate) fn of_cluster(cluster: &ClusterId, page: BackupPage, drilled: Vec<Dri
     .boxed()
 }
 
-/// Reads drills again when a snapshot of the cluster changed.
-fn follow_drills(cluster: ClusterId, drilled: RwSignal<Vec<Drill>>) {
+/// Reads drills, and when schedules ran and run next, again when a snapshot of the cluster changed.
+fn follow(cluster: ClusterId, drilled: RwSignal<Vec<Drill>>, schedules: RwSignal<Vec<Schedule>>) {
     Live::get().listen(Callback::new(move |message| {
         let again = match &message {
             LiveMessage::Snapshot { snapshot } => {
@@ -75,8 +75,16 @@ fn follow_drills(cluster: ClusterId, drilled: RwSignal<Vec<Drill>>) {
         if again {
             let cluster = cluster.clone();
             spawn_local(async move {
-                if let Ok(all) = rpc::opened::drills(Some(cluster)).await {
+                if let Ok(all) = rpc::opened::drills(Some(cluster.clone())).await {
                     let _ = drilled.try_set(all);
+                }
+                // What somebody saves or drops here meanwhile is newer than the answer.
+                let before = schedules.try_get_untracked();
+                if before.is_some()
+                    && let Ok(page) = rpc::snapshots::backups(cluster).await
+                    && schedules.try_get_untracked() == before
+                {
+                    let _ = schedules.try_set(page.schedules);
                 }
             });
         }
