@@ -19,6 +19,8 @@ export default defineConfig({
   use: {
     locale: "en-GB",
     timezoneId: "UTC",
+    // A button that cannot be pressed is named, and does not take the whole time of its journey.
+    actionTimeout: 90_000,
     // Recording costs a third of a core in every test.
     trace: "on-first-retry",
     screenshot: "only-on-failure",

@@ -168,6 +168,7 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     await detail(page).getByLabel("Check that it is").selectOption({ label: "JSON" });
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
     await expect(detail(page).getByText(/^This is no JSON: /)).toBeVisible();
+    await shotsWideAndNarrow(page, "keys-done");
     await detail(page).getByRole("button", { name: "Save anyway" }).click();
     await expect(value).toHaveText("words");
     await page.getByRole("button", { name: "Undo bin" }).click();
