@@ -58,7 +58,8 @@ async function expectRows(page: Page, wanted: (index: number) => Partial<Row>) {
 const dragTo = (page: Page, share: number) => tree(page).evaluate((list, share) => { list.scrollTop = list.scrollHeight * share; }, share);
 
 test("a million keys are indexed, scrolled through, searched and linked to", async ({ page, console: server }) => {
-  const seed = examples("dev", ["seed"]);
+  // Built with the Rust tests; by itself it would compile its dependencies once more, on the clock of this journey.
+  const seed = examples("dev");
   const etcd = await startEtcd({ flags: ["--unsafe-no-fsync"] });
   let id: string | undefined;
   try {
