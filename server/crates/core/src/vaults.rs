@@ -355,7 +355,7 @@ mod tests {
     #[tokio::test]
     async fn what_an_operation_saves_goes_where_nothing_is_known_to_be_wrong() {
         let (dir, console) = a_console().await;
-        let store = &console.store;
+        let store = &console.0.store;
         console.have_a_vault().await.expect("the first");
         let first = console.default_vault().await.expect("the oldest").vault.id;
         let place = VaultPlace::Local { directory: dir.path().join("second").display().to_string() };

@@ -206,7 +206,7 @@ mod tests {
     #[tokio::test]
     async fn what_one_of_both_loses_while_the_plan_is_made_counts() {
         let (_dir, console) = a_console().await;
-        let store = &console.store;
+        let store = &console.0.store;
         let manage = console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("a permit");
         let tokens = console.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("a permit");
         let password = || SecretString::from("tide lamp orbit fig");

@@ -97,7 +97,7 @@ fn a_fence_that_gets_stuck_again_and_again_is_tried_less_often_and_never_given_u
 #[tokio::test]
 async fn a_stuck_fence_goes_on_in_the_name_of_the_console_and_one_that_works_is_left_alone() {
     let (_dir, console) = a_console().await;
-    let store = &console.store;
+    let store = &console.0.store;
     console.bring_up().await.expect("up");
     let plan = Plan {
         kind: KIND.into(),

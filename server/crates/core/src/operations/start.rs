@@ -255,7 +255,7 @@ mod tests {
     #[tokio::test]
     async fn a_rescue_takes_over_what_rests_stuck_in_one_transaction_and_nothing_else_does() {
         let (_dir, console) = a_console().await;
-        let store = &console.store;
+        let store = &console.0.store;
         console.bring_up().await.expect("up");
         let cluster = ClusterId::from_random([7; 10]);
         let engine = &console.runtime().expect("up").engine;
@@ -288,7 +288,7 @@ mod tests {
     #[tokio::test]
     async fn under_somebody_elses_maintenance_what_rests_is_only_ended() {
         let (_dir, console) = a_console().await;
-        let store = &console.store;
+        let store = &console.0.store;
         console.bring_up().await.expect("up");
         let (cluster, now) = (ClusterId::from_random([5; 10]), console.now());
         let row = console.runtime().expect("up").engine.row(&plan("rolling_restart", &cluster), "ada", cluster.clone());
@@ -315,7 +315,7 @@ mod tests {
     #[tokio::test]
     async fn what_runs_or_rests_is_steered_by_one_person_although_its_start_took_two() {
         let (_dir, console) = a_console().await;
-        let store = &console.store;
+        let store = &console.0.store;
         console.bring_up().await.expect("up");
         let engine = &console.runtime().expect("up").engine;
         for (n, choice) in [(1, Choice::Retry), (2, Choice::Undo), (3, Choice::HandOver)] {

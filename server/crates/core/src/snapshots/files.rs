@@ -199,7 +199,7 @@ mod tests {
     #[tokio::test]
     async fn what_was_fetched_once_is_there_for_every_host_whatever_becomes_of_the_vault() {
         let (dir, console) = a_console().await;
-        let store = &console.store;
+        let store = &console.0.store;
         console.bring_up().await.expect("up");
         let vault = console.default_vault().await.expect("a vault");
         let place = console.place(&vault).await.expect("its place");

@@ -85,7 +85,7 @@ mod tests {
     #[tokio::test]
     async fn nobody_waits_for_a_disk_that_hangs_and_nothing_is_begun_there_until_it_answers() {
         let (_dir, console) = a_console().await;
-        let store = &console.store;
+        let store = &console.0.store;
         console.bring_up().await.expect("up");
         let vault = console.default_vault().await.expect("a vault").vault;
         let by = ("ada".to_owned(), Origin::Asked);

@@ -204,7 +204,7 @@ mod tests {
     #[tokio::test]
     async fn an_operation_that_waits_for_what_an_ended_console_was_taking_hears_of_its_end() {
         let (_dir, console) = a_console().await;
-        let store = &console.store;
+        let store = &console.0.store;
         console.bring_up().await.expect("up");
         let vault = console.default_vault().await.expect("a vault").vault;
         let mut ended = console.runtime().expect("up").snapshots.ended.subscribe();
