@@ -12,7 +12,7 @@ test("logins, refusals and changes appear, and can be filtered @phone", async ({
   await fillLogin(page, name, "not the password");
   await expect(page.getByRole("alert").first()).not.toBeEmpty();
   await server.apis.viewer.get("/users").catch(() => undefined);
-  const added = await server.api.post("/hosts", { hosts: [{ target: "root@192.0.2.7:22", name: `audited-${Date.now() % 1e6}` }] });
+  const added = await server.api.post("/hosts", { hosts: [{ target: "root@127.0.0.7:1", name: `audited-${Date.now() % 1e6}` }] });
   const [host] = Array.isArray(added) ? added : added.hosts;
   await server.api.call("DELETE", `/hosts/${host.id}`);
 

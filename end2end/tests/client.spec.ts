@@ -38,7 +38,7 @@ test("a client that is generated from the OpenAPI document compiles and works", 
   const use = await import("../client/use");
   const client = use.connect(server.url, token);
   const name = `made-by-a-client-${Date.now() % 1e6}`;
-  expect(await use.hostThereAndGone(client, "root@192.0.2.9:22", name)).toEqual([name, name, name, expect.stringContaining("host")]);
+  expect(await use.hostThereAndGone(client, "root@127.0.0.9:1", name)).toEqual([name, name, name, expect.stringContaining("host")]);
   expect(await use.refusedPlan(client)).toMatchObject({ status: 422, title: expect.stringContaining("paint_cluster") });
 
   const view = await use.firstCluster(client);
