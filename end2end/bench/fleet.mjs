@@ -3,7 +3,7 @@
 // stream open, and that nothing piles up when all members fall silent.
 
 import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
-import { Agent, get } from "node:http";
+import { Agent, get, request } from "node:http";
 import { tmpdir } from "node:os";
 import { median, quantile, report } from "../lib/bench.mjs";
 import { Api, addUser, createToken, newPassword, sessionCookie, startConsole, until } from "../lib/console.mjs";
@@ -119,34 +119,56 @@ const leaders = (api, cluster, changes) => async (n) => {
   }];
 };
 
-/**
- * Milliseconds that right logins take, alone and while somebody guesses from the same address as fast as answers come. Each guess is at
- * another name: one that was tried often is refused before anybody looks at the password, and that costs nothing.
- */
-async function loginsUnderGuesses(url, login, tries) {
-  let [guessing, names] = [true, 0];
-  const guess = async () => {
+/** Sends a wrong password for a name from an address of this machine; answers the status. */
+function guess(url, localAddress, name) {
+  return new Promise((resolve, reject) => {
+    const headers = { origin: url, "content-type": "application/x-www-form-urlencoded" };
+    request(`${url}/rpc/login`, { method: "POST", agent, localAddress, headers }, (answer) => {
+      answer.resume().on("end", () => resolve(answer.statusCode));
+    }).on("error", reject).end(new URLSearchParams({ name, password: "wrong password" }).toString());
+  });
+}
+
+/** Answers what `work` does while four send one guess after another, each of which has to be answered with `status`. */
+async function whileGuessed(status, next, work) {
+  let guessing = true;
+  const guesses = Promise.all([1, 2, 3, 4].map(async () => {
     while (guessing) {
-      const body = new URLSearchParams({ name: `guessed${(names += 1)}`, password: "wrong password" });
-      const answer = await fetch(`${url}/rpc/login`, { method: "POST", redirect: "manual", headers: { origin: url }, body });
-      await answer.text();
-      if (answer.status !== 401) throw new Error(`a guess was answered ${answer.status}, so nobody looked at its password`);
+      const answered = await next();
+      if (answered !== status) throw new Error(`a guess was answered ${answered} instead of ${status}`);
     }
+  }));
+  const [result] = await Promise.all([work().finally(() => (guessing = false)), guesses]);
+  return result;
+}
+
+/** Rows of what a right login takes while others guess, against what it takes alone. */
+async function loginsUnderGuesses(url, login, tries) {
+  const [here, elsewhere] = ["127.0.0.1", "127.0.0.2"];
+  const logins = async () => {
+    const took = [];
+    for (let n = 0; n < tries; n += 1) {
+      const begun = performance.now();
+      await sessionCookie(url, login.name, login.password);
+      took.push(performance.now() - begun);
+    }
+    return median(took);
   };
-  const alone = [], among = [];
-  const one = async (into) => {
-    const begun = performance.now();
-    await sessionCookie(url, login.name, login.password);
-    into.push(performance.now() - begun);
-  };
-  for (let n = 0; n < tries; n += 1) await one(alone);
-  const guesses = Promise.all([1, 2, 3, 4].map(guess));
-  // Whatever goes wrong is thrown below, when nothing runs any more.
-  guesses.catch(() => {});
-  for (let n = 0; n < tries; n += 1) await one(among);
-  guessing = false;
-  await guesses;
-  return [alone, among];
+  const baseline = await logins();
+  const row = (name, value, ratio_goal) => ({ name, unit: "ms", value, samples: tries, baseline_name: "nobody guesses", baseline, ratio_goal });
+  // Pauses grow with each guess that is looked at: after eight, one outlasts the logins.
+  for (let n = 0; n < 8; n += 1) await until("a guess that is looked at", 120, async () => (await guess(url, here, "throttled")) === 401);
+  const throttled = await whileGuessed(429, () => pause(20).then(() => guess(url, here, "throttled")), logins);
+  // New names are not throttled: each costs a hash, as fast as answers come.
+  let names = 0;
+  const flooded = (from) => whileGuessed(401, () => guess(url, from, `guessed${(names += 1)}`), logins);
+  return [
+    row("login, another name throttled", throttled, 1.2),
+    // Two hashes at a time share the machine's memory.
+    row("login, a flood from elsewhere", await flooded(elsewhere), 2),
+    // Each of the four has one turn before it.
+    row("login, a flood from its address", await flooded(here), 6),
+  ];
 }
 
 /** What loading the page takes while every browser loads it now and then, for some seconds. */
@@ -208,7 +230,7 @@ try {
   await all("all clusters healthy again", well);
   const recovery = (performance.now() - woken) / 1000;
   streams.forEach((end) => end());
-  const [alone, among] = await loginsUnderGuesses(server.url, login, 15);
+  const logins = await loginsUnderGuesses(server.url, login, 15);
   const many = `${CLUSTERS} clusters`;
   rows = [
     { name: `idle, ${many}`, unit: "% core", value: idle, goal: 10 },
@@ -220,11 +242,7 @@ try {
     { name: `watched by ${BROWSERS} browsers`, unit: "% core", value: watched, goal: 50 },
     { name: "watched memory", unit: "MB", value: watchedMemory, goal: 200 },
     { name: "told to all browsers", unit: "MB/s", value: told },
-    {
-      name: "a right login while others are guessed", unit: "ms", value: median(among), samples: among.length,
-      // Four guess from the same address, and each has one turn before it.
-      baseline_name: "nobody guesses", baseline: median(alone), ratio_goal: 6,
-    },
+    ...logins,
     { name: "all silent: page p95", unit: "ms", value: quantile(silentTimes, 0.95), goal: 50, samples: silentTimes.length },
     { name: "all silent", unit: "% core", value: silent },
     { name: "all silent: memory", unit: "MB", value: silentMemory, goal: 200 },

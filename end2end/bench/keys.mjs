@@ -126,17 +126,19 @@ async function bareListing(etcd) {
 
 /**
  * How long writers wait at 200 writes a second, before and while the index is built. With `apart` the console has the processor of the
- * member that is asked, which some other program keeps busy before: that member is as slow to confirm writes then.
+ * member that is asked, and `busy` is how long they wait while some other program has it: that member is as slow to confirm writes then.
  */
 async function writers(site, etcd, count, seconds, apart = false) {
   const lasting = Math.max(1, seconds);
   return fresh(site, async (console_) => {
     if (apart) pin(console_.pid, 1);
+    const p99 = async () => (await tool("put", etcd.client, 200, lasting, 1)).p99_ms;
+    const before = await p99();
     const other = apart ? spawn("taskset", ["--cpu-list", "1", "sh", "-c", "while :; do :; done"], { stdio: "ignore" }) : undefined;
-    const before = await tool("put", etcd.client, 200, lasting, 1).finally(() => other?.kill("SIGKILL"));
-    const writing = tool("put", etcd.client, 200, lasting, 1);
+    const busy = other && (await p99().finally(() => other.kill("SIGKILL")));
+    const writing = p99();
     await built(console_, count);
-    return { before: before.p99_ms, during: (await writing).p99_ms };
+    return { before, busy, during: await writing };
   });
 }
 
@@ -234,7 +236,8 @@ async function writersOfThree(count) {
       // Now and then etcd's own housekeeping takes 30 ms, asked or not: the median of some rounds tells what asking does.
       const rounds = [];
       for (let n = 0; n < 7; n += 1) rounds.push(await writers(site, etcd, count, seconds, true));
-      return { before: median(rounds.map((round) => round.before)), during: median(rounds.map((round) => round.during)) };
+      const of = (when) => median(rounds.map((round) => round[when]));
+      return { before: of("before"), busy: of("busy"), during: of("during") };
     });
   } finally {
     pin(process.pid, "0,1");
@@ -295,7 +298,8 @@ async function measure(count, home) {
         // under the lock of its writers, so that the first page of any listing (etcdctl's, too) stops the writers of a cluster of one member
         // for as long as that takes. With more members a follower is asked, and the leader's writers go on: that row has the issue's goal.
         { name: name("put p99 while built, one member"), unit: "ms", value: puts.during, baseline_name: "put p99 before", baseline: puts.before },
-        { name: name("put p99 while built, three members"), unit: "ms", value: trio.during, baseline_name: "put p99 before, that member as busy", baseline: trio.before, ratio_goal: 2 },
+        { name: name("put p99 while built, three members"), unit: "ms", value: trio.during, baseline_name: "put p99 before", baseline: trio.before, ratio_goal: 2 },
+        { name: name("the same, against a busy member"), unit: "ms", value: trio.during, baseline_name: "put p99 before, that member as busy", baseline: trio.busy, ratio_goal: 2 },
         { name: name("open a folder, p95"), unit: "ms", value: quantile(rest.read.folder, 0.95), goal: 50, samples: rest.read.folder.length },
         { name: name("search to first result, p95"), unit: "ms", value: quantile(rest.read.search, 0.95), goal: 100, samples: rest.read.search.length },
         { name: name("longest task while scrolling"), unit: "ms", value: rest.scrolled.longest, goal: 50, samples: rest.scrolled.tasks },
