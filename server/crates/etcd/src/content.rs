@@ -48,16 +48,16 @@ pub async fn content_by(client: &MemberClient, revision: Option<Wide>, size: Siz
     let mut reply = page(client, Range { revision, end: end.clone(), ..Range::default() }, &mut limit).await?;
     // A client that asks for revision 7 is told in which revision the cluster is, and still gets that of 7.
     let revision = if revision == 0 { reply.revision } else { revision };
-    let mut window = Window::of(&reply.pairs);
+    let mut window = Window::ALL;
     let mut sum = Sum::default();
     while let Some(from) = after(&reply, end) {
+        window.had(&reply, limit);
         limit = size.limit_after(&reply.pairs, limit);
         end = window.end(&from);
         // This member has shown the revision: the others need not be asked about it again.
         let next = Range { from, end: end.clone(), revision, serializable: true, ..Range::default() };
         let (added, replied) = tokio::join!(sum.add(reply), page(client, next, &mut limit));
         (sum, reply) = (added?, replied?);
-        window.had(reply.count, limit);
     }
     Ok(ContentAt { revision: Wide(u64::try_from(revision).unwrap_or_default()), content: sum.add(reply).await?.end() })
 }

@@ -17,8 +17,6 @@ pub type KeyRange = (Vec<u8>, Option<Vec<u8>>);
 pub const FIRST: usize = 16;
 /// What an answer has for each key beside key and value.
 const BESIDE: usize = 24;
-/// A range with more keys than this is asked for in windows; fewer are counted in some milliseconds, and windows cost answers.
-const MANY: u64 = 20_000;
 /// What was too large is asked for again with so many times fewer keys.
 const SHRINKAGE: usize = 8;
 
@@ -85,11 +83,7 @@ impl Stride {
         if let Some(next) = next.filter(|next| end.as_ref().is_none_or(|end| next < end)) {
             self.ranges.push_front((next, end));
         }
-        if self.window != Window::ALL {
-            self.window.had(reply.count, self.limit);
-        } else if reply.count > MANY {
-            self.window = Window::of(&reply.pairs);
-        }
+        self.window.had(reply, self.limit);
         self.limit = self.size.limit_after(&reply.pairs, self.limit);
     }
 }
@@ -141,6 +135,19 @@ mod tests {
             assert!(counted < 300_000, "{counted} were counted");
             assert!(answers < 300, "{answers} answers");
         }
+    }
+
+    #[test]
+    fn no_gap_between_numbers_makes_etcd_count_most_keys_again() {
+        let keys: BTreeSet<Vec<u8>> = (0..100_000).map(|n| format!("/a/{:04}/{n:08}", n / 100).into_bytes()).collect();
+        let size = Size { bytes: 1 << 20, growth: 16, most: 800 };
+        let (mut stride, mut counts) = (Stride::new(VecDeque::from([(Vec::new(), None)]), size), Vec::new());
+        while let Some(range) = stride.next() {
+            let reply = answer(&keys, &range, stride.limit);
+            stride.took(&reply);
+            counts.push(reply.count);
+        }
+        assert!(counts[1..].iter().all(|count| *count <= 20_000), "{counts:?}");
     }
 
     #[test]

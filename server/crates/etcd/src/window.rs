@@ -5,6 +5,11 @@
 use crate::kv::{Pair, RangeEnd, RangeReply};
 use quorate_domain::keys::Key;
 
+/// A range with more keys than this is asked for in windows; fewer are counted in some milliseconds, and windows cost answers.
+const MANY: u64 = 20_000;
+/// Empty windows in a row after which a gap is hurried through, so that the end of long keys is not reached in hundreds of requests.
+const LONG_GAP: u32 = 16;
+
 /// A key is read as a binary fraction: a window begins at a key and ends where the first `bits` bits change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
@@ -18,14 +23,14 @@ impl Window {
     pub const ALL: Self = Self { bits: 0, empty: 0 };
 
     /// One that keys between these two, which follow each other in the order of keys, would fit in.
-    pub fn around(first: &[u8], last: &[u8]) -> Self {
+    fn around(first: &[u8], last: &[u8]) -> Self {
         let bytes = first.iter().zip(last).take_while(|(one, other)| one == other).count();
         let differ = |at: usize| first.get(at).copied().unwrap_or_default() ^ last.get(at).copied().unwrap_or_default();
         Self { bits: bytes * 8 + differ(bytes).leading_zeros() as usize, empty: 0 }
     }
 
     /// One for the page after these keys, if those to come are alike; all keys after a page without any.
-    pub fn of(pairs: &[Pair]) -> Self {
+    fn of(pairs: &[Pair]) -> Self {
         let ends = pairs.first().zip(pairs.last());
         ends.map_or(Self::ALL, |(first, last)| Self::around(&first.key, &last.key))
     }
@@ -49,21 +54,33 @@ impl Window {
         RangeEnd::of_prefix(&end)
     }
 
-    /// Adapts the windows to come: this one had `count` keys, of which a page brings `limit`.
-    pub fn had(&mut self, count: u64, limit: usize) {
-        let limit = (limit as u64).max(1);
+    /// Adapts the windows to come to the answer for this one, of which a page brings `limit` keys.
+    pub fn had(&mut self, reply: &RangeReply, limit: usize) {
+        let (count, limit) = (reply.count, (limit as u64).max(1));
         if count == 0 {
-            // Faster and faster through a gap, so that the end of all keys is not reached in hundreds of requests.
-            self.bits = self.bits.saturating_sub(1 << self.empty.min(4));
-            self.empty += 1;
-            return;
+            return self.was_empty();
         }
         self.empty = 0;
-        if count > limit * 2 {
-            self.bits += (count / limit).ilog2() as usize;
-        } else if count < limit / 2 {
+        if count < limit / 2 {
             self.bits = self.bits.saturating_sub(1);
+        } else if count > limit * 2 && (count > MANY || *self != Self::ALL) {
+            self.bits += (count / limit).ilog2() as usize;
+            if count > MANY {
+                // Keys share long beginnings, along which a narrower window has just as many.
+                self.bits = self.bits.max(Self::of(&reply.pairs).bits);
+            }
         }
+    }
+
+    /// Out of a gap byte by byte: what is left below `/a/19`, then below `/a/1`, then `/a/2` alone. One step more at once would take in
+    /// `/a/2` to `/a/9`, which may be most of the keys there are.
+    fn was_empty(&mut self) {
+        if self.empty >= LONG_GAP {
+            self.bits /= 2;
+        } else if self.empty.is_multiple_of(2) {
+            self.bits = self.bits.saturating_sub(1) / 8 * 8;
+        }
+        self.empty += 1;
     }
 }
 
@@ -101,15 +118,12 @@ mod tests {
         assert_eq!(Window::around(b"/a/0001", b"/a/0899").bits, 3 * 8 + 8 + 4);
         assert_eq!(Window::around(b"/a", b"/a/b").bits, 2 * 8 + 2);
         let mut window = Window { bits: 40, empty: 0 };
-        window.had(8000, 1000);
-        assert_eq!(window.bits, 43);
-        window.had(1500, 1000);
-        assert_eq!(window.bits, 43);
-        window.had(10, 1000);
-        assert_eq!(window.bits, 42);
-        (0..4).for_each(|_| window.had(0, 1000));
-        assert_eq!(window.bits, 42 - 1 - 2 - 4 - 8);
-        (0..20).for_each(|_| window.had(0, 1000));
+        let mut after = |count| {
+            window.had(&RangeReply { count, ..RangeReply::default() }, 1000);
+            window.bits
+        };
+        assert_eq!([8000, 1500, 10].map(&mut after), [43, 43, 42]);
+        assert_eq!([0; 11].map(&mut after), [40, 40, 32, 32, 24, 24, 16, 16, 8, 8, 0]);
         assert_eq!(window.end(b"x"), RangeEnd::Last);
     }
 

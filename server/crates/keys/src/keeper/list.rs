@@ -65,8 +65,9 @@ pub(super) async fn build(
     let cluster = reply.cluster_id;
     let size = Size { most: most_of(client, expected).await, ..PAGE };
     let (mut waiting, mut limit) = (Waiting::default(), FIRST);
-    let (mut window, mut end) = (Window::of(&reply.pairs), RangeEnd::Last);
+    let (mut window, mut end) = (Window::ALL, RangeEnd::Last);
     while let Some(from) = after(&reply, end) {
+        window.had(&reply, limit);
         limit = size.limit_after(&reply.pairs, limit);
         end = window.end(&from);
         // This member has answered at the revision before, so that it need not ask the others about it again.
@@ -75,7 +76,6 @@ pub(super) async fn build(
         let (inserted, replied) = tokio::join!(insert(index, reply), ask);
         (index, reply) = (inserted?, replied?);
         shared.listed(&index, expected)?;
-        window.had(reply.count, limit);
     }
     index = insert(index, reply).await?;
     let shared = shared.clone();
