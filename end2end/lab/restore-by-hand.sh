@@ -34,6 +34,8 @@ sync
 END
 }
 stop() { on "$1" systemctl stop etcd; }
+# A leader that stops together with its followers waits seven seconds for one of them to take over.
+stop_follower() { on "$1" bash -s <<<"etcdctl endpoint status | grep -qF ', true, false, ' || systemctl stop etcd"; }
 start() { on "$1" systemctl start etcd; until on "$1" etcdctl endpoint health >/dev/null 2>&1; do sleep 0.1; done; }
 count() {
   local found
@@ -43,6 +45,7 @@ count() {
 canary() { [[ $(on "$1" etcdctl get --print-value-only canary) = yes ]]; }
 
 each beside
+each stop_follower
 each stop
 each swap
 each start

@@ -370,6 +370,13 @@ pub enum Condition {
         /// The cluster.
         cluster: ClusterTarget,
     },
+    /// A member says of itself that it leads; one that is silent does not.
+    Leads {
+        /// The cluster.
+        cluster: ClusterTarget,
+        /// The member.
+        member: MemberTarget,
+    },
     /// The others keep quorum while this member is down.
     CanStop {
         /// The cluster.

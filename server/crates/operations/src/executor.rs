@@ -305,6 +305,7 @@ impl Executor {
                 return Ok(self.caught_up(cluster, member, *entries).await);
             }
             Condition::NoQuorum { cluster } => return Ok(self.no_quorum(cluster).await),
+            Condition::Leads { cluster, member } => return Ok(self.leads(cluster, member).await),
             Condition::CanStop { cluster, member } => return Ok(self.can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {
                 return Ok(self.content_is(cluster, member, content, *revision).await);

@@ -170,6 +170,7 @@ pub fn condition_words(condition: &Condition) -> String {
         Condition::NoQuorum { cluster } => {
             format!("no majority of the {} members of {} answers", cluster.members.len(), cluster.name)
         }
+        Condition::Leads { member, .. } => format!("{} leads", member.name),
         Condition::CanStop { member, .. } => format!("the others keep quorum while {} is down", member.name),
     }
 }

@@ -264,6 +264,7 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
             members::content(login, cluster, member, content, *revision)
         }
         Condition::NoQuorum { cluster } => etcdctl::no_quorum(login, cluster),
+        Condition::Leads { member, .. } => members::leads(login, member),
         Condition::CanStop { cluster, member } => members::healthy(login, cluster, |m| m.name != member.name),
         Condition::CaughtUp { cluster, member, entries } => members::caught_up(login, cluster, member, *entries),
     }

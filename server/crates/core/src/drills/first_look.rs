@@ -13,7 +13,8 @@ use crate::{
 use quorate_domain::{
     SecretId,
     ids::SnapshotId,
-    snapshots::{Manifest, Snapshot},
+    operation::OperationState,
+    snapshots::{Manifest, Origin, Snapshot},
 };
 use quorate_etcd::ContentAt;
 use quorate_vault::names;
@@ -97,6 +98,12 @@ impl Console {
         let snapshot = self.snapshot_row(id).await?;
         // Without an identity nobody looks into it; its row says so.
         if snapshot.unreadable().is_some() {
+            return Ok(());
+        }
+        // A restore needs this machine's disk and processors while its cluster is down: what it saved is among what is left afterwards.
+        if let Origin::Operation { operation } = &snapshot.origin
+            && self.0.store.operation_state(operation).await? == Some(OperationState::Running)
+        {
             return Ok(());
         }
         let access = self.access_of(&snapshot).await?;

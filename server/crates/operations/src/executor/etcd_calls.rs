@@ -3,7 +3,7 @@
 
 use super::Executor;
 use crate::{
-    effect::{ClusterTarget, Place},
+    effect::{ClusterTarget, MemberTarget, Place},
     error::OperationError,
     observe::Observed,
 };
@@ -11,12 +11,25 @@ use quorate_etcd::MemberClient;
 use std::{collections::BTreeSet, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(5);
+/// For a member's word on whether it leads: an outage has begun, and nothing but its length depends on the answer.
+const GLANCE: Duration = Duration::from_secs(1);
 
 impl Executor {
     /// Whether exactly the planned members are in the cluster, have started, and all but `down` follow one leader; the
     /// error says what is missing.
     pub async fn members_agree(&self, cluster: &ClusterTarget, down: &[String]) -> Result<(), String> {
         judge(cluster, down, &self.planner.observe(cluster).await?)
+    }
+
+    /// Whether `member` leads, by its own word: the others may be stopping already.
+    pub(super) async fn leads(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<(), String> {
+        let client = self.planner.client(cluster, member).await?;
+        let reply = client.status(GLANCE).await.map_err(|error| error.to_string())?;
+        if reply.status.leader == Some(reply.member_id) {
+            Ok(())
+        } else {
+            Err(format!("{} does not lead", member.name))
+        }
     }
 
     pub(super) async fn canary(&self, place: &Place, cluster: &ClusterTarget, key: &str) -> Result<(), OperationError> {

@@ -219,6 +219,11 @@ fn steps(record: &ClusterRecord, params: &ReturnParams, live: &Live, works: &[Wo
     steps.push(each("hold", "Keep etcd from starting on every host, also after a reboot", &|work| {
         hold::hold_part(work.unit(), work.found.before())
     }));
+    if live.answering.len() > 1 {
+        steps.push(each("stop_followers", "Stop the followers before their leader", &|work| {
+            restore::stop_follower(&target, &work.site.member)
+        }));
+    }
     steps.push(each("stop", "Stop all members, and see that they have stopped", &|work| Part {
         actions: work.stop(),
         undo: Vec::new(),

@@ -124,6 +124,7 @@ fn looked_at(condition: &Condition) -> Option<&ClusterTarget> {
         | Condition::CaughtUp { cluster, .. }
         | Condition::ContentIs { cluster, .. }
         | Condition::NoQuorum { cluster }
+        | Condition::Leads { cluster, .. }
         | Condition::CanStop { cluster, .. } => Some(cluster),
     }
 }

@@ -36,6 +36,12 @@ pub fn healthy(login: &Login, cluster: &ClusterTarget, wanted: impl Fn(&MemberTa
     format!("{} >/dev/null 2>&1", etcdctl(login, &some, &["endpoint", "health"]))
 }
 
+/// Exits 0 when a member says that it leads, and is no learner.
+pub fn leads(login: &Login, member: &MemberTarget) -> String {
+    let status = ctl(login, &["--endpoints", &member.client_url, "--command-timeout=1s", "endpoint", "status"]);
+    format!("{status} 2>/dev/null | grep -F ', true, false, ' >/dev/null")
+}
+
 /// Exits 0 when a member had as many live keys as the snapshot at this revision, or has now; which ones they are only the console
 /// knows.
 pub fn content(

@@ -2,7 +2,8 @@
 //! within its own directory, which may be a mount point; what is restored is whole and synced before it gets its name.
 
 use super::Part;
-use crate::effect::{Action, Condition, Effect, Run, SnapshotRef, SnapshotWork};
+use crate::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork};
+use quorate_domain::cluster::ClusterMemberRecord;
 
 /// What one member begins with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -229,10 +230,22 @@ pub fn stopped(unit: &str, data_dir: &str, ports: [u16; 2]) -> Condition {
     Condition::succeeds(["/bin/sh", "-c", STOPPED, "sh", unit, data_dir, &client, &peer])
 }
 
+fn stop_unit(unit: &str) -> Action {
+    Run::new(["systemctl", "stop", unit]).within(120).into()
+}
+
+/// Stops a member unless it leads. A leader that is told to stop hands over to a follower first, and waits seven seconds for one that
+/// stops with it; without any it ends at once (etcd's `EtcdServer.TransferLeadership`). Who leads is asked when the step runs, so that an
+/// election changes no plan.
+pub fn stop_follower(cluster: &ClusterTarget, member: &ClusterMemberRecord) -> Part {
+    let leads = Condition::Leads { cluster: cluster.clone(), member: member.into() };
+    Part { actions: vec![stop_unit(&member.layout.unit).unless(leads)], undo: Vec::new() }
+}
+
 /// Stops the unit and waits until it is stopped for sure.
 pub fn stop(unit: &str, data_dir: &str, ports: [u16; 2]) -> Vec<Action> {
     vec![
-        Run::new(["systemctl", "stop", unit]).within(120).into(),
+        stop_unit(unit),
         Run::new(["systemctl", "reset-failed", unit]).also_ok(1).into(),
         Effect::Wait { condition: stopped(unit, data_dir, ports), deadline_seconds: 60 }.into(),
     ]

@@ -64,6 +64,11 @@ async fn deleted_keys_come_back_and_undo_brings_back_what_was_written_since() {
     until(PATIENCE, "the lease of the session runs out", async || world.etcdctl("get session").await.is_empty()).await;
     world.known.set_gate(true);
     world.rests(&operation, OperationState::Waiting).await;
+    for host in world.lab.hosts() {
+        let journal = world.lab.exec(host, "journalctl --unit=etcd --output=cat").await;
+        assert!(journal.contains("closed etcd server"), "{journal}");
+        assert!(!journal.contains("leader transfer took too long"), "{} waited for a follower that stopped", host.name);
+    }
     // Nobody but its own host is served.
     let (first, second) = (&world.lab.hosts()[0], &world.lab.hosts()[1]);
     let from_afar = format!("etcdctl --command-timeout=2s --endpoints=http://{}:2379 get app/3", first.address);
@@ -90,7 +95,7 @@ async fn deleted_keys_come_back_and_undo_brings_back_what_was_written_since() {
 async fn a_host_that_loses_power_in_the_middle_is_held_when_it_comes_back_and_retry_finishes() {
     let world = damaged().await;
     let operation = world.start("restore_in_place", params(&world)).await;
-    world.begins(&operation, "stop").await;
+    world.begins(&operation, "stop_followers").await;
     let victim = world.lab.hosts()[1].clone();
     world.lab.kill(&victim).await;
     world.rests(&operation, OperationState::Stuck).await;
@@ -134,6 +139,26 @@ async fn a_data_directory_that_is_a_mount_point_is_restored_in_place_and_comes_b
     assert_restored(&world).await;
     let there = world.lab.exec(&world.lab.hosts()[0], "mountpoint /var/lib/etcd; ls /var/lib/etcd").await;
     assert!(there.contains("is a mountpoint") && there.contains("lost+found"), "{there}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_in_a_directory_of_its_own_is_set_aside_and_comes_back() {
+    let world = World::new(1, 1).await;
+    let host = &world.lab.hosts()[0];
+    let apart = "systemctl stop etcd && mv /var/lib/etcd/member/wal /var/lib/etcd/log && sed -i '/^wal-dir:/d' /etc/etcd/etcd.conf \
+                 && echo 'wal-dir: /var/lib/etcd/log' >>/etc/etcd/etcd.conf && systemctl start etcd";
+    world.lab.exec(host, apart).await;
+    world.etcdctl("put app/3 value-3").await;
+    world.take().await;
+    world.etcdctl("put later written-after-the-snapshot").await;
+    let before = world.content().await;
+    let operation = world.start("restore_in_place", params(&world)).await;
+    world.rests(&operation, OperationState::Waiting).await;
+    assert_eq!(world.etcdctl("get later").await, "");
+    assert!(world.lab.exec(host, "ls /var/lib/etcd/log/aside-*").await.contains(".wal"));
+    world.press(&operation, Choice::Undo).await;
+    world.rests(&operation, OperationState::Unwound).await;
+    assert_eq!(world.content().await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

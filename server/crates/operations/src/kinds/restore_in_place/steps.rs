@@ -76,7 +76,12 @@ impl Whole<'_> {
         let stop = self.each("stop", "Stop all members, and see that they have stopped", |work| {
             work.lane(Part { actions: work.stop(), undo: Vec::new() })
         });
-        vec![hold, stop]
+        let followers = (self.answering.len() > 1).then(|| {
+            self.each("stop_followers", "Stop the followers before their leader", |work| {
+                work.lane(restore::stop_follower(&self.target, &work.site.member))
+            })
+        });
+        [hold].into_iter().chain(followers).chain([stop]).collect()
     }
 
     /// What was prepared takes the place of the old data, and all follow one leader with it.
