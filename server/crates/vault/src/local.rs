@@ -17,7 +17,7 @@ use std::{
     ops::Range,
     os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, mpsc},
     thread,
 };
 use tokio::task::spawn_blocking;
@@ -174,15 +174,39 @@ pub(crate) fn remove(path: &Path) -> Result<(), VaultError> {
     }
 }
 
+/// The memory of a chunk, which goes back to its reader when the chunk is done with. Fresh memory takes a page fault for every 4 KiB,
+/// which costs more than reading and sending them.
+struct Lent {
+    bytes: Vec<u8>,
+    back: mpsc::Sender<Vec<u8>>,
+}
+
+impl AsRef<[u8]> for Lent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        // Fails only when nothing more is read.
+        let _ = self.back.send(std::mem::take(&mut self.bytes));
+    }
+}
+
 /// The bytes of `range`, two chunks ahead of whoever takes them; no thread is held while nobody does.
 pub(crate) fn chunks(file: Arc<File>, name: &str, range: Range<u64>) -> ByteStream {
     let name = name.to_owned();
     let starts = stream::iter((range.start..range.end).step_by(READ as usize));
+    let (back, returned) = mpsc::channel();
     let chunks = starts.map(move |start| {
         let (file, name, end) = (Arc::clone(&file), name.clone(), range.end.min(start + READ));
+        let mut chunk = Lent { bytes: returned.try_recv().unwrap_or_default(), back: back.clone() };
         spawn_blocking(move || {
-            let mut chunk = vec![0; usize::try_from(end - start).unwrap_or_default()];
-            file.read_exact_at(&mut chunk, start).map(|()| Bytes::from(chunk)).map_err(|error| match error.kind() {
+            chunk.bytes.resize(usize::try_from(end - start).unwrap_or_default(), 0);
+            file.read_exact_at(&mut chunk.bytes, start).map(|()| Bytes::from_owner(chunk)).map_err(|error| match error
+                .kind()
+            {
                 ErrorKind::UnexpectedEof => {
                     VaultError::Corrupt { name, what: "it became shorter while it was read".into() }
                 }
