@@ -64,6 +64,7 @@ test("a cluster that lost two of three hosts is rescued from the third", async (
     await page.getByRole("link", { name: "To the cluster" }).click();
     await live(page);
     for (const host of lost) await expect(page.getByText(`Not fenced: the old etcd on ${host.name} serves old data`)).toBeVisible();
+    await expect(page.getByText("Quorum again: 1 of 1 voters").first()).toBeVisible();
     await shotsWideAndNarrow(page, "not-fenced");
     // Whoever looks elsewhere is told, too.
     await page.getByRole("navigation", { name: "Cluster" }).getByRole("link", { name: "Backups" }).click();

@@ -18,7 +18,7 @@ pub struct NewEvent {
 
 /// What happened from `previous` to `next`, causes before consequences.
 pub fn events(previous: &ClusterView, next: &ClusterView) -> Vec<NewEvent> {
-    if !previous.members.iter().any(asked) {
+    if !tells_something(previous) {
         return Vec::new();
     }
     let mut happened = Vec::new();
@@ -28,6 +28,11 @@ pub fn events(previous: &ClusterView, next: &ClusterView) -> Vec<NewEvent> {
     quorum(previous, next, &mut happened);
     alarms(previous, next, &mut happened);
     happened
+}
+
+/// Whether anybody was asked for this view. Nobody was right after the start, and when a restore or a rescue gave the cluster new members.
+pub(super) fn tells_something(view: &ClusterView) -> bool {
+    view.members.iter().any(asked)
 }
 
 fn push(happened: &mut Vec<NewEvent>, kind: ClusterEventKind, text: String) {

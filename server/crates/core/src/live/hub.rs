@@ -145,6 +145,11 @@ impl Hub {
         self.views_map().get(cluster).map(|shown| shown.view.subscribe())
     }
 
+    /// How many clusters there are.
+    pub fn clusters(&self) -> usize {
+        self.views_map().len()
+    }
+
     /// How many subscriptions live.
     pub fn watchers(&self) -> watch::Receiver<usize> {
         self.watchers.subscribe()

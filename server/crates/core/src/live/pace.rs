@@ -13,6 +13,11 @@ pub(super) const IDLE: Duration = Duration::from_secs(5);
 pub(super) const HURRIED: Duration = Duration::from_millis(250);
 pub(super) const LONGEST: Duration = Duration::from_secs(30);
 
+/// How often members are asked for their latencies while somebody looks.
+pub(super) const SCRAPE_EVERY: Duration = Duration::from_secs(30);
+/// What each other cluster adds to the time over which those askings are spread.
+const SCRAPE_ROOM: Duration = Duration::from_millis(150);
+
 /// Views without any answer after which a watched cluster is looked at as often as a well one: asking those who say nothing takes
 /// its whole second each time anyway.
 const DEAD_VIEWS: u32 = 40;
@@ -54,6 +59,13 @@ pub(super) fn due(cluster: &ClusterId, began: Instant, tick: Duration) -> Instan
     *ORIGIN + Duration::from_millis(own_moment(share(cluster), millis(passed), millis(tick)))
 }
 
+/// How long after somebody began to look one of so many `clusters` is first asked for its latencies. An answer is some 150 KB: those
+/// of hundreds of members at one moment, again and again, would hold up pages and views for seconds.
+pub(super) fn first_scrape(cluster: &ClusterId, clusters: usize) -> Duration {
+    let spread = millis(SCRAPE_ROOM).saturating_mul(clusters.saturating_sub(1) as u64).min(millis(SCRAPE_EVERY));
+    Duration::from_millis(spread * share(cluster) / 1000)
+}
+
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -87,6 +99,15 @@ mod tests {
             }
             assert_eq!(own_moment(share, began, 1000), began + 1000, "once there, a tick apart");
         }
+    }
+
+    #[test]
+    fn one_cluster_is_asked_for_latencies_at_once_and_many_one_after_another() {
+        let first = |n, of| first_scrape(&ClusterId::from_random([n; 10]), of);
+        assert_eq!(first(1, 1), Duration::ZERO);
+        let seconds: BTreeSet<u64> = (0..200).map(|n| first(n, 200).as_secs()).collect();
+        assert!(seconds.len() >= 20, "{seconds:?}");
+        assert!((0..200).all(|n| first(n, 5000) < SCRAPE_EVERY));
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod tests;
 use super::{
     Endpoints, MemberAddress,
     assemble::{Answer, Known, Lead, NOT_ASKED, Scene, Seat, assemble, leader},
-    events::events,
+    events::{events, tells_something},
     hub::Hub,
     link::Link,
     pace::{due, tick},
@@ -70,6 +70,8 @@ pub(super) struct Poller {
     asks: JoinSet<Reply>,
     list: ListState,
     previous: Option<Arc<ClusterView>>,
+    /// The last view that told something: what happened is reckoned from there.
+    telling: Option<Arc<ClusterView>>,
     leaderless_since: Option<Timestamp>,
     lead: Option<Lead>,
     /// Views in a row in which nobody answered.
@@ -137,6 +139,7 @@ impl Poller {
             next_line: 0,
             asks: JoinSet::new(),
             list: ListState::default(),
+            telling: previous.clone(),
             previous,
             leaderless_since: None,
             lead: None,
@@ -396,8 +399,9 @@ impl Poller {
     }
 
     fn tell(&mut self, view: ClusterView, at: Timestamp) {
-        let happened = self.previous.as_deref().map(|p| events(p, &view)).unwrap_or_default();
         let view = Arc::new(view);
+        let before = if tells_something(&view) { self.telling.replace(view.clone()) } else { None };
+        let happened = before.map(|before| events(&before, &view)).unwrap_or_default();
         self.hub.publish(view.clone());
         if !happened.is_empty() {
             // Fails only when the console stops.

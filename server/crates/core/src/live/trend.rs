@@ -22,6 +22,8 @@ struct Slot {
     db_kib: Option<u32>,
     /// And when it was noted, in milliseconds.
     revision: Option<(i64, u64)>,
+    /// The cluster got another id here, as by a restore: how far its revision jumped was written by nobody.
+    refounded: bool,
     commit_micros: Option<u32>,
     rtt_micros: Option<u32>,
 }
@@ -30,6 +32,7 @@ struct Slot {
 #[derive(Default)]
 pub(super) struct Ring {
     slots: VecDeque<Slot>,
+    cluster_id_hex: Option<String>,
 }
 
 impl Ring {
@@ -39,7 +42,10 @@ impl Ring {
         let statuses = || answering().filter_map(|m| m.status.as_ref());
         let Some(size) = statuses().map(|s| s.db_size.0).max() else { return };
         let revision = statuses().map(|s| s.revision.0).max();
+        let refounded = self.cluster_id_hex.is_some() && self.cluster_id_hex != view.cluster_id_hex;
+        self.cluster_id_hex.clone_from(&view.cluster_id_hex);
         let slot = self.slot(view.taken_at);
+        slot.refounded |= refounded;
         slot.db_kib = Some(u32::try_from(size / 1024).unwrap_or(u32::MAX));
         slot.revision = revision.map(|revision| (view.taken_at.0, revision));
     }
@@ -91,6 +97,7 @@ impl Ring {
             let step = steps.entry(slot.number.div_euclid(width)).or_default();
             step.db_kib = slot.db_kib.or(step.db_kib);
             step.revision = slot.revision.or(step.revision);
+            step.refounded |= slot.refounded;
             step.commit_micros = step.commit_micros.max(slot.commit_micros);
             step.rtt_micros = step.rtt_micros.max(slot.rtt_micros);
         }
@@ -102,7 +109,7 @@ impl Ring {
         let mut before = None;
         for number in newest - count..=newest {
             let step = steps.get(&number).copied().unwrap_or_default();
-            let rate = rate(before, step.revision, GAP_STEPS * width * GRAIN);
+            let rate = rate(before, step.revision, GAP_STEPS * width * GRAIN).filter(|_| !step.refounded);
             before = step.revision.or(before);
             // The one before the first is there for the first rate only.
             if number > newest - count {
@@ -152,6 +159,16 @@ mod tests {
         assert_eq!(trend.revision_rate[360 - 12..360 - 9], [None, Some(10_000), Some(20_000)]);
         assert_eq!(trend.db_kib.iter().flatten().count(), 6);
         assert_eq!(ring.revisions()[4..], [(Timestamp(100_000), Wide(50)), (Timestamp(110_000), Wide(60))]);
+    }
+
+    #[test]
+    fn a_bump_of_the_revision_is_no_rate() {
+        let mut ring = Ring::default();
+        note(&mut ring, 0, 4, 100);
+        ring.cluster_id_hex = Some("of the cluster before its restore".into());
+        note(&mut ring, 10, 4, 1_000_100);
+        note(&mut ring, 20, 4, 1_000_110);
+        assert_eq!(ring.trend(10, Timestamp(25_000)).revision_rate[358..], [None, Some(1000)]);
     }
 
     #[test]

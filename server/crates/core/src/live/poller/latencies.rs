@@ -2,13 +2,14 @@
 //! answer never changes who is in the cluster or who answers.
 
 use super::{DEADLINE, Line, Poller, Reply};
-use crate::live::scrape::Reading;
+use crate::live::{
+    pace::{SCRAPE_EVERY, first_scrape},
+    scrape::Reading,
+};
 use quorate_domain::cluster::Reachability;
 use std::{sync::PoisonError, time::Duration};
 use tokio::time::Instant;
 
-/// How often members are asked for their latencies while somebody looks.
-const SCRAPE_EVERY: Duration = Duration::from_secs(30);
 /// Readings further apart than this say nothing about now.
 const SCRAPE_APART: Duration = Duration::from_secs(90);
 
@@ -20,7 +21,7 @@ impl Poller {
             return;
         }
         let now = Instant::now();
-        if self.scrape_at.is_some_and(|at| now < at) {
+        if now < *self.scrape_at.get_or_insert_with(|| now + first_scrape(&self.record.id, self.hub.clusters())) {
             return;
         }
         self.scrape_at = Some(now + SCRAPE_EVERY);
