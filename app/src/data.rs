@@ -35,17 +35,29 @@ impl Payload {
     }
 }
 
+/// Double quotes become single ones and the other way round. The text travels as a JSON string inside a script's string, where each of its
+/// many double quotes would be escaped twice and take four bytes; single ones stay as they are.
+fn swap_quotes(text: &str) -> String {
+    let swap = |byte| match byte {
+        b'"' => b'\'',
+        b'\'' => b'"',
+        other => other,
+    };
+    // Both are ASCII, so it stays UTF-8.
+    String::from_utf8(text.bytes().map(swap).collect()).unwrap_or_default()
+}
+
 impl Serialize for Payload {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Value { text, .. } | Self::Text(text) => serializer.serialize_str(text),
+            Self::Value { text, .. } | Self::Text(text) => serializer.serialize_str(&swap_quotes(text)),
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Payload {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer).map(|text| Self::Text(text.into()))
+        String::deserialize(deserializer).map(|text| Self::Text(swap_quotes(&text).into()))
     }
 }
 
@@ -151,6 +163,15 @@ pub(crate) fn memo<T: PartialEq + Send + Sync + 'static>(value: impl Fn() -> T +
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quotes_of_both_kinds_come_as_they_were() {
+        let words = vec!["it's \"so\" \\' ü".to_owned()];
+        let asked = Payload::Text(serde_json::to_string(&words).expect("json").into());
+        let text = serde_json::to_string(&asked).expect("json");
+        assert!(text.starts_with("\"['it"), "{text}");
+        assert_eq!(serde_json::from_str::<Payload>(&text).expect("payload").get(), Some(words));
+    }
 
     #[test]
     fn what_came_with_the_html_reads_as_what_was_asked() {

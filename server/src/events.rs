@@ -18,7 +18,7 @@ use axum::{
         sse::{Event, KeepAlive, Sse},
     },
 };
-use futures::{Stream, future::BoxFuture, stream};
+use futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream};
 use http::HeaderMap;
 use quorate_core::{
     Console, CoreError,
@@ -36,7 +36,7 @@ use serde::Deserialize;
 use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{
     sync::mpsc,
-    time::{Instant, Interval, MissedTickBehavior, interval_at},
+    time::{Instant, Interval, MissedTickBehavior, interval_at, sleep},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -44,6 +44,9 @@ use tokio_util::sync::CancellationToken;
 const RECHECK: Duration = Duration::from_secs(2);
 /// A comment this often keeps proxies from closing a silent stream.
 const HEARTBEAT: Duration = Duration::from_secs(15);
+/// After it said something a stream gathers for so long, and at most so many events.
+const GATHER: Duration = Duration::from_millis(20);
+const GATHERED: usize = 64;
 
 /// What a tab wants besides the picture of everything.
 #[derive(Debug, Deserialize)]
@@ -349,7 +352,23 @@ fn answer(follow: Follow) -> Response {
         let told = follow.next().await?;
         Some((Ok::<_, Infallible>(event(&told)), (follow, counted)))
     });
-    sse(events)
+    sse(gathered(events))
+}
+
+/// The same events in fewer writes: one for each view of hundreds of clusters to each tab is most of what a console does then. The first
+/// after a silence does not wait.
+fn gathered<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) -> impl Stream<Item = T> {
+    let (told, mut heard) = mpsc::channel(GATHERED);
+    // A task of its own, which waits between events only: a client that stalls must not keep a read of the database halfway.
+    tokio::spawn(async move {
+        tokio::select! {
+            () = told.closed() => {}
+            () = events.for_each(|event| told.send(event).map(drop)) => {}
+        }
+    });
+    let pause = || stream::once(sleep(GATHER)).filter_map(|()| std::future::ready(None));
+    let ready = stream::poll_fn(move |context| heard.poll_recv(context)).ready_chunks(GATHERED);
+    ready.flat_map(move |some| stream::iter(some).chain(pause()))
 }
 
 fn sse(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -> Response {
@@ -389,6 +408,16 @@ mod tests {
     fn news(cluster: ClusterId) -> LiveMessage {
         let (prefix, missed, problem) = (Key::default(), String::new(), String::new());
         LiveMessage::Keys { cluster, news: KeyNews { prefix, changes: Vec::new(), revision: Wide(5), missed, problem } }
+    }
+
+    #[tokio::test]
+    async fn gathered_events_keep_their_order_and_end_with_their_reader() {
+        let all: Vec<usize> = (0..GATHERED * 3).collect();
+        assert_eq!(gathered(stream::iter(all.clone())).collect::<Vec<_>>().await, all);
+        let (mut source, silent) = tokio::sync::oneshot::channel::<()>();
+        drop(gathered(stream::once(silent)));
+        source.closed().await;
+        assert!(source.send(()).is_err());
     }
 
     #[test]

@@ -67,7 +67,7 @@ type Sort = Option<(usize, bool)>;
 /// The keys of the rows to show, in order. Rows that compare equal keep the order they were given in.
 fn arrange(rows: &[Row], sort: Sort, filter: &str) -> Vec<String> {
     let words: Vec<String> = filter.to_lowercase().split_whitespace().map(str::to_owned).collect();
-    let mut shown: Vec<&Row> = rows.iter().filter(|row| row.matches(&words)).collect();
+    let mut shown: Vec<&Row> = rows.iter().filter(|row| words.is_empty() || row.matches(&words)).collect();
     if let Some((column, down)) = sort {
         crate::order::sort_by(&mut shown, |a, b| {
             let order = match (a.cells.get(column), b.cells.get(column)) {

@@ -79,7 +79,7 @@ impl axum::serve::Listener for Listener {
     async fn accept(&mut self) -> (Stream, SocketAddr) {
         match &mut self.by {
             By::Plain(tcp) => {
-                let (stream, peer) = axum::serve::Listener::accept(tcp).await;
+                let (stream, peer) = accept(tcp).await;
                 (Either::Left(stream), peer)
             }
             By::Tls { ready, .. } => match ready.recv().await {
@@ -105,6 +105,14 @@ impl Connected<IncomingStream<'_, Listener>> for Peer {
     }
 }
 
+/// The next connection, without Nagle's algorithm: the end of an answer would wait for the client's delayed acknowledgement, 40 ms on Linux.
+async fn accept(tcp: &mut TcpListener) -> (TcpStream, SocketAddr) {
+    let (stream, peer) = axum::serve::Listener::accept(tcp).await;
+    // Fails only for a connection that is gone, which whoever reads it finds out.
+    let _ = stream.set_nodelay(true);
+    (stream, peer)
+}
+
 async fn accept_all(
     mut tcp: TcpListener,
     acceptor: TlsAcceptor,
@@ -115,7 +123,7 @@ async fn accept_all(
     let mut sources: HashMap<task::Id, IpAddr> = HashMap::new();
     loop {
         tokio::select! {
-            (stream, peer) = axum::serve::Listener::accept(&mut tcp), if shaking.len() < SHAKING => {
+            (stream, peer) = accept(&mut tcp), if shaking.len() < SHAKING => {
                 if sources.values().filter(|source| **source == peer.ip()).count() >= SHAKING_FROM_ONE {
                     continue;
                 }

@@ -134,7 +134,9 @@ impl MemberEndpoint {
             Via::Unix(path) => UnixStream::connect(path).await.map(|s| Box::new(s) as Box<dyn Stream>),
             Via::Direct => {
                 let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
-                TcpStream::connect((host.as_str(), port)).await.map(|s| Box::new(s) as Box<dyn Stream>)
+                let connected = TcpStream::connect((host.as_str(), port)).await;
+                // As tonic's own connector does: a request's second frame would else wait until the first is acknowledged.
+                connected.and_then(|s| s.set_nodelay(true).map(|()| Box::new(s) as Box<dyn Stream>))
             }
         };
         let stream = stream.map_err(|e| EtcdError::unreachable(Box::new(e)))?;
