@@ -44,6 +44,17 @@ test("a snapshot says how it is proven, and shows what lies beside it", async ({
   await shotsWideAndNarrow(page, "snapshot");
 });
 
+test("a snapshot that is taken while the list is on its way is shown", async ({ page, console: server, cluster }) => {
+  await logIn(page, server.logins.admin);
+  let id = "";
+  await page.route("**/pkg/quorate.wasm", async (route) => {
+    ({ id } = await takeSnapshot(server.api, cluster.id));
+    await route.continue();
+  }, { times: 1 });
+  await page.goto("/backups", { waitUntil: "commit" });
+  await expect.poll(() => page.locator(`a[href="/snapshots/${id}"]`).count(), { timeout: 150_000 }).toBeGreaterThan(0);
+});
+
 test("a viewer sees a snapshot and none of what is in it", async ({ page, console: server, cluster }) => {
   const snapshot = await takeSnapshot(server.api, cluster.id);
   await logIn(page, server.logins.viewer);

@@ -75,19 +75,25 @@ fn take_over(all: &mut Vec<ApprovalRequest>, new: ApprovalRequest) {
 
 /// The requests of a cluster or of all, kept up.
 fn kept_up(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> RwSignal<Vec<ApprovalRequest>> {
-    let all = RwSignal::new(requests);
+    let (all, of) = (RwSignal::new(requests), cluster.clone());
+    let read = Callback::new(move |()| {
+        let of = of.clone();
+        spawn_local(async move {
+            let before = all.try_get_untracked().unwrap_or_default();
+            if let Ok(mut requests) = rpc::approvals::approvals(of).await {
+                // What the stream told meanwhile is at least as new.
+                let told = all.try_get_untracked().into_iter().flatten().filter(|known| !before.contains(known));
+                told.for_each(|request| take_over(&mut requests, request));
+                let _ = all.try_set(requests);
+            }
+        });
+    });
+    Live::get().catch_up(read);
     Live::get().listen(Callback::new(move |message| match message {
         LiveMessage::Approval { request } if cluster.as_ref().is_none_or(|only| *only == request.cluster) => {
             all.update(|all| take_over(all, request));
         }
-        LiveMessage::Hello { .. } => {
-            let cluster = cluster.clone();
-            spawn_local(async move {
-                if let Ok(requests) = rpc::approvals::approvals(cluster).await {
-                    let _ = all.try_set(requests);
-                }
-            });
-        }
+        LiveMessage::Hello { .. } => read.run(()),
         _ => {}
     }));
     all

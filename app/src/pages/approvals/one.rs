@@ -54,7 +54,13 @@ impl Held {
     fn read(self) {
         spawn_local(async move {
             let Some(id) = self.id.try_get_value() else { return };
-            if let Ok(detail) = rpc::approvals::approval(id).await {
+            let shown = || self.request.try_get_untracked().zip(self.decisions.try_get_untracked());
+            let before = shown();
+            let Ok(detail) = rpc::approvals::approval(id).await else { return };
+            // What the stream told meanwhile is at least as new, and buttons that are made anew lose the focus.
+            if shown() == before
+                && before.is_some_and(|(request, decisions)| request != detail.request || decisions != detail.decisions)
+            {
                 let _ = self.request.try_set(detail.request);
                 let _ = self.decisions.try_set(detail.decisions);
             }
@@ -111,6 +117,7 @@ fn page(detail: ApprovalDetail) -> AnyView {
         fresh: RwSignal::new(if checked { Fresh::Asking } else { Fresh::Unknown }),
     };
     Live::get().listen(Callback::new(move |message| held.hear(message)));
+    Live::get().catch_up(Callback::new(move |()| held.read()));
     if checked {
         held.ask();
     }

@@ -199,6 +199,7 @@ impl List {
             LiveMessage::Hello { .. } => list.read(),
             _ => {}
         }));
+        Live::get().catch_up(Callback::new(move |()| list.read()));
         Effect::new(move |before: Option<Wanted>| {
             let wanted = Wanted { cluster: list.cluster.get(), state: list.state.get() };
             if before.is_some_and(|before| before != wanted) {
@@ -232,7 +233,8 @@ impl List {
                 loop {
                     let wanted = self.wanted();
                     let (cluster, state) = (wanted.cluster.parse().ok(), SnapshotState::parse(&wanted.state));
-                    let page = rpc::snapshots::list_snapshots(cluster, state, after.clone()).await?;
+                    let before = self.all.try_get_untracked().unwrap_or_default();
+                    let mut page = rpc::snapshots::list_snapshots(cluster, state, after.clone()).await?;
                     if wanted != self.wanted() {
                         // Something else was chosen meanwhile.
                         after = None;
@@ -240,8 +242,12 @@ impl List {
                     }
                     let _ = self.more.try_set(is_full(&page));
                     let _ = self.all.try_update(|all| {
+                        // What the stream told while the answer was on its way, news or that one is gone, is not taken back by it.
+                        page.retain(|read| {
+                            before.iter().find(|s| s.id == read.id) == all.iter().find(|s| s.id == read.id)
+                        });
                         if after.is_none() {
-                            all.clear();
+                            all.retain(|known| !before.contains(known));
                         }
                         page.into_iter().for_each(|snapshot| merge(all, snapshot, &wanted, true));
                     });

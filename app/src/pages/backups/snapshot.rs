@@ -57,8 +57,9 @@ impl One {
     /// Takes in the newest of it, and its drills: a drill ends with news of its snapshot.
     fn took(self, now: Snapshot) {
         let (id, cluster) = (now.id.clone(), now.cluster.clone());
-        if self.all.try_set(vec![now]).is_some() {
-            return;
+        let Some(before) = self.all.try_get_untracked() else { return };
+        if !before.contains(&now) {
+            self.all.set(vec![now]);
         }
         spawn_local(async move {
             if let Ok(all) = rpc::opened::drills(cluster).await {
@@ -73,16 +74,22 @@ impl One {
         Live::get().listen(Callback::new(move |message| match message {
             LiveMessage::Snapshot { snapshot } if snapshot.id == id => self.took(*snapshot),
             LiveMessage::SnapshotGone { snapshot } if snapshot == id => navigator.go(routes::BACKUPS),
-            LiveMessage::Hello { .. } => {
-                let id = id.clone();
-                spawn_local(async move {
-                    if let Ok(now) = rpc::snapshots::snapshot(id).await {
-                        self.took(now);
-                    }
-                });
-            }
+            LiveMessage::Hello { .. } => self.read(),
             _ => {}
         }));
+        Live::get().catch_up(Callback::new(move |()| self.read()));
+    }
+
+    fn read(self) {
+        let (id, before) = (self.id.get_value(), self.all.try_get_untracked());
+        spawn_local(async move {
+            // What the stream told meanwhile is at least as new.
+            if let Ok(now) = rpc::snapshots::snapshot(id).await
+                && self.all.try_get_untracked() == before
+            {
+                self.took(now);
+            }
+        });
     }
 }
 
