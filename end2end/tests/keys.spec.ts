@@ -61,6 +61,10 @@ test("awkward keys are listed, walked by keyboard, opened and linked to", async 
     await detail(page).getByRole("button", { name: "JSON", exact: true }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toContainText("12345678901234567890");
     await shotsWideAndNarrow(page, "keys");
+    for (const [form, shown] of [["Hex", "7b 22 6e 22"], ["Tree", "12345678901234567890"], ["Base64", btoa('{"n":1')]]) {
+      await detail(page).getByRole("button", { name: form, exact: true }).click();
+      await expect(detail(page).getByLabel("Value", { exact: true })).toContainText(shown);
+    }
 
     await page.getByRole("searchbox", { name: "Search keys" }).fill("onerror");
     await page.getByRole("button", { name: "Search", exact: true }).click();
@@ -70,6 +74,22 @@ test("awkward keys are listed, walked by keyboard, opened and linked to", async 
     await expect(tree(page)).toBeVisible();
   } finally {
     wipe(cluster, "/odd/");
+  }
+});
+
+test("an object of Kubernetes is named, and comes out of the console byte for byte", async ({ page, console: server, cluster }) => {
+  const field = (number: number, content: string) => String.fromCharCode((number << 3) | 2, content.length) + content;
+  const object = field(1, field(1, "web") + field(3, "prod")) + field(2, "\xff\x00\r\n");
+  const bytes = btoa(`k8s\0${field(1, field(1, "v1") + field(2, "Pod"))}${field(2, object)}`);
+  onHost(cluster.hosts[0].number, `echo ${bytes} | base64 -d | etcdctl put /registry/pods/prod/web`);
+  try {
+    await logIn(page, server.logins.admin);
+    await open(page, deepLink(cluster, "/registry/pods/prod/web"));
+    await expect(detail(page).getByText("Kubernetes v1 Pod prod/web (protobuf)")).toBeVisible();
+    const file = await page.request.get(await detail(page).getByRole("link", { name: "Download" }).evaluate((link: HTMLAnchorElement) => link.href));
+    expect((await file.body()).toString("base64")).toBe(bytes);
+  } finally {
+    wipe(cluster, "/registry/pods/");
   }
 });
 
