@@ -12,7 +12,7 @@ only_one "bench"
 lab_is_free_for "$OWNER"
 end2end/setup/packages.sh build lab browser
 end2end/setup/tools.sh node-modules
-end2end/setup/build.sh release
+end2end/setup/build.sh bench
 # What downloads of snapshots are measured against; the service that comes with it is not wanted.
 if [[ " ${names[*]} " = *" snapshots "* && ! -x /usr/sbin/nginx ]] && ! have nginx; then
   (apt_install nginx-light) || say "without nginx, Python's server stands in for it"

@@ -19,7 +19,13 @@ const PROFILE = process.env.PROFILE ?? "release";
 const pause = (millis) => new Promise((resolve) => setTimeout(resolve, millis));
 
 const rss = (pid) => Number(readFileSync(`/proc/${pid}/status`, "utf8").match(/VmRSS:\s+(\d+) kB/)[1]) * 1024 / 1e6;
-const descriptors = (pid) => readdirSync(`/proc/${pid}/fd`).length;
+
+/** How many descriptors a process has open, on average over some seconds: connections to silent members come and go in waves. */
+async function descriptors(pid) {
+  const counts = [];
+  for (; counts.length < 40; await pause(150)) counts.push(readdirSync(`/proc/${pid}/fd`).length);
+  return counts.reduce((sum, count) => sum + count) / counts.length;
+}
 
 /** Milliseconds of processor time that a process took so far; the kernel counts in hundredths of a second. */
 function busy(pid) {
@@ -191,7 +197,7 @@ const dataDir = mkdtempSync(`${tmpdir()}/quorate-bench-`);
 const login = { name: "bench", password: newPassword() };
 addUser(dataDir, login.name, "admin", login.password);
 const token = createToken(dataDir, "bench", "admin");
-await examples(PROFILE, ["many_clusters"])("many_clusters", dataDir, CLUSTERS, ...etcd.members.map(({ client }) => client));
+await examples(PROFILE)("many_clusters", dataDir, CLUSTERS, ...etcd.members.map(({ client }) => client));
 const server = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore" });
 const { pid } = server.child;
 const api = new Api(server.url, token);
@@ -221,10 +227,12 @@ try {
 
   for (const { pid } of etcd.members) process.kill(pid, "SIGSTOP");
   await all("all clusters silent", (view) => view.tolerance.healthy === 0);
-  await pause(10_000);
-  const [before, opened] = [rss(pid), descriptors(pid)];
+  // The kernel takes connections for a stopped member until its backlog is full. Only then is it as silent as a host without power, where
+  // each try holds a descriptor for three seconds.
+  await pause(45_000);
+  const [before, opened] = [rss(pid), await descriptors(pid)];
   const [silentTimes, silent] = await Promise.all([load(server.url, cookie, SECONDS), share(pid, SECONDS)]);
-  const [silentMemory, left] = [rss(pid), descriptors(pid)];
+  const [silentMemory, left] = [rss(pid), await descriptors(pid)];
   for (const { pid } of etcd.members) process.kill(pid, "SIGCONT");
   const woken = performance.now();
   await all("all clusters healthy again", well);
@@ -247,6 +255,7 @@ try {
     { name: "all silent", unit: "% core", value: silent },
     { name: "all silent: memory", unit: "MB", value: silentMemory, goal: 200 },
     { name: "all silent: memory grown", unit: "MB", value: Math.max(0, silentMemory - before), goal: 20 },
+    { name: "all silent: descriptors a member", unit: "", value: left / (CLUSTERS * MEMBERS), goal: 3 },
     { name: "all silent: descriptors grown", unit: "", value: Math.max(0, left - opened), goal: 100 },
     { name: "all silent: until all are back", unit: "s", value: recovery, goal: 10 },
   ];

@@ -16,7 +16,7 @@ const ROUNDS = Number(process.env.ROUNDS ?? 5);
 const IDLE_SECONDS = 20;
 /** Sizes of a page, in keys, among which the best bare listing is looked for; keys of 40 B take about 80 B in an answer. */
 const PAGES = [50_000, 200_000];
-const tool = examples("release", ["seed", "list", "put"]);
+const tool = examples("release");
 const agent = new Agent({ keepAlive: true });
 const pause = (millis) => new Promise((resolve) => setTimeout(resolve, millis));
 const label = (count) => (count >= 1e6 ? `${count / 1e6}M` : `${count / 1e3}k`);
@@ -87,14 +87,14 @@ async function adopted(etcd, size, use) {
   }
 }
 
-/** Asks for the index until it follows; answers the seconds that took. */
-async function built({ api, keys }, count) {
+/** Asks for the index, `every` so many milliseconds, until it follows; answers the seconds that took. */
+async function built({ api, keys }, count, every = 2) {
   const begun = performance.now();
   await until("the index", 300, async () => {
     const index = await api.get(`${keys}/index`);
     if (index.phase === "too_large") throw new Error(`no index: ${index.why}`);
     return index.phase === "live" && Number(index.keys) >= count;
-  }, 2);
+  }, every);
   return (performance.now() - begun) / 1000;
 }
 
@@ -137,7 +137,8 @@ async function writers(site, etcd, count, seconds, apart = false) {
     const other = apart ? spawn("taskset", ["--cpu-list", "1", "sh", "-c", "while :; do :; done"], { stdio: "ignore" }) : undefined;
     const busy = other && (await p99().finally(() => other.kill("SIGKILL")));
     const writing = p99();
-    await built(console_, count);
+    // As often as a page does: this process shares the leader's processor, and asking all the time would be what writers wait for.
+    await built(console_, count, 1000);
     return { before, busy, during: await writing };
   });
 }

@@ -189,6 +189,7 @@ async function pressed(api, kind, params) {
   const done = await rests("done");
   const { log } = await api.get(`/operations/${id}`);
   const let_in = log.find((entry) => entry.kind === "proceeded").at;
+  if (process.env.BENCH_LOG) console.log(log.map(({ at, kind, step }) => `${at - log[0].at} ms: ${kind} ${step ?? ""}`).join("\n"));
   return { verified, whole: verified + (done.updated_at - let_in) / 1000 };
 }
 
@@ -216,6 +217,8 @@ async function restoring() {
       ours.push(took.verified);
       whole.push(took.whole);
       await api.healthy("bench", 3, 60);
+      // What the restore saved is gone through afterwards: not while the shell has its turn.
+      for (const saved of await api.list(`/snapshots?cluster=${id}`)) await checked(api, saved.id);
       // The same once more on the same hosts with the same snapshot, by shell.
       run("curl", ["-fsS", "-o", file, "-H", `authorization: Bearer ${api.token}`, `${api.url}/api/v1/snapshots/${row.id}/file`]);
       hand.push(byHand("restore-by-hand.sh", file, `by-hand-${round}`, BUMP, keys, HOSTS.join(" ")));

@@ -1,10 +1,18 @@
 // How a benchmark reports: rows with goals, a table on the terminal, target/bench/NAME.json.
 
 import { execFileSync } from "node:child_process";
+import { subscribe } from "node:diagnostics_channel";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { cpus, tmpdir, totalmem } from "node:os";
 import { Api, TOP, addUser, createToken, newPassword, startConsole } from "./console.mjs";
 import { MIRROR } from "./lab.mjs";
+
+// A benchmark that is cut short takes what it started along: a console that stayed would spoil the next one's numbers, and go on asking
+// for lab hosts that are gone.
+const children = [];
+subscribe("child_process", ({ process: child }) => children.push(child));
+process.on("exit", () => children.forEach((child) => child.kill("SIGKILL")));
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => process.exit(1));
 
 /** The value below which `share` (0..1) of the samples lie. */
 export function quantile(samples, share) {

@@ -59,9 +59,8 @@ export async function startEtcd({ size = 1, flags = [], below = tmpdir() } = {})
   };
 }
 
-/** Answers how an example program of a profile, `dev` or `release`, is run, which answers its JSON. Those in `names` are built first. */
-export function examples(profile, names = []) {
-  if (names.length > 0) run("cargo", ["build", "--profile", profile, ...names.flatMap((name) => ["--example", name])]);
+/** Answers how an example program of a profile, `dev` or `release`, is run, which answers its JSON. `build.sh tests` and `bench` build them. */
+export function examples(profile) {
   const folder = `${TARGET}/${profile === "dev" ? "debug" : profile}/examples`;
   return (name, ...args) => {
     const child = spawn(`${folder}/${name}`, args.map(String), { stdio: ["ignore", "pipe", "pipe"] });

@@ -1,14 +1,19 @@
 #!/bin/bash
-# build.sh [release|tests] - everything that runs: browser half, site folder, the quorate binary (which embeds the site).
+# build.sh [release|bench|tests] - everything that runs: browser half, site folder, the quorate binary (which embeds the site).
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
-profile=(); [[ ${1:-} != release ]] || profile=(--release)
+case ${1:-} in
+  release) optimised=(--release) ;;
+  # With the programs that benchmarks fill and ask etcd by, in one go: apart they would have dependencies compiled twice.
+  bench) optimised=(--release --examples) ;;
+  *) optimised=() ;;
+esac
 frontend=(build -p quorate-frontend --target wasm32-unknown-unknown --profile wasm-release)
 bundle=()
 
 end2end/setup/packages.sh build
 wasm=$(end2end/setup/toolchain.sh)
-if [[ ${1:-} = release ]] && end2end/setup/toolchain.sh source "$wasm"; then
+if [[ ${#optimised[@]} -gt 0 ]] && end2end/setup/toolchain.sh source "$wasm"; then
   # A tenth smaller: a standard library of its own in which a panic stops at once, without the code that would word it. The ordinary
   # build keeps the words, for whoever develops. Two sets of flags mean two target folders, or each build would undo the other's.
   # shellcheck disable=SC2086
@@ -26,5 +31,5 @@ if [[ ${1:-} = tests ]]; then
   # The binary comes with its tests. They turn on more features of dependencies: built apart, most of the server would be compiled twice.
   cargo nextest run --no-run
 else
-  cargo build "${profile[@]}" --bin quorate
+  cargo build "${optimised[@]}" --bin quorate
 fi
