@@ -93,7 +93,7 @@ fn kept_up(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> RwSign
         LiveMessage::Approval { request } if cluster.as_ref().is_none_or(|only| *only == request.cluster) => {
             all.update(|all| take_over(all, request));
         }
-        LiveMessage::Hello { .. } => read.run(()),
+        LiveMessage::Hello { .. } => _ = read.try_run(()),
         _ => {}
     }));
     all
