@@ -158,9 +158,9 @@ async fn a_rescue_takes_up_what_a_restore_left_held_and_its_undo_leaves_it_held(
     let (_, steps, why) = world.state(&operation).await;
     world.lab.kill(&lost).await;
     world.press(&operation, Choice::HandOver).await;
-    // Whichever led was not stopped yet, and no undo starts what is held.
+    // As its next step would have left them: whichever led was not stopped yet, and no undo starts what is held.
     for host in &world.lab.hosts()[..2] {
-        world.lab.exec(host, "systemctl stop etcd").await;
+        world.lab.exec(host, "systemctl stop etcd && { systemctl reset-failed etcd || true; }").await;
     }
 
     let held = async || {
