@@ -17,6 +17,8 @@ import { serveFolder } from "../lib/static.mjs";
 const MB = Number(process.env.QUORATE_BENCH_MB ?? 512);
 const RESTORE_MB = Number(process.env.QUORATE_BENCH_RESTORE_MB ?? Math.min(MB, 100));
 const ROUNDS = Number(process.env.ROUNDS ?? 5);
+/** A download takes half a second, give or take a fifth, and is wanted within a tenth: a few do not tell. */
+const DOWNLOADS = ROUNDS * 8;
 const PARTS = (process.env.PARTS ?? "save,download,restore,rescue").split(",");
 const HOSTS = [1, 2, 3];
 /** Bytes of a value; etcd takes requests of 1.5 MiB, and its JSON gateway wants base64. */
@@ -157,7 +159,7 @@ async function downloading({ api, dataDir, token, pid, idle }, row) {
   const [ours, theirs, peaks, grew] = [[], [], [], []];
   const files = await serveFolder(folder);
   try {
-    for (let round = 1; round <= ROUNDS; round += 1) {
+    for (let round = 1; round <= DOWNLOADS; round += 1) {
       const one = await grown(pid, () => read(url, { authorization: `Bearer ${token}` }));
       const other = await read(`${files.url}/${row.name}`);
       if (one.result.bytes !== other.bytes || other.bytes !== statSync(`${folder}/${row.name}`).size) throw new Error("a download was not whole");
@@ -170,7 +172,7 @@ async function downloading({ api, dataDir, token, pid, idle }, row) {
     await files.stop();
   }
   return [
-    { name: "download of it", unit: "s", value: median(ours), samples: ROUNDS, baseline_name: files.name, baseline: median(theirs), ratio_goal: 1 / 0.9 },
+    { name: "download of it", unit: "s", value: median(ours), samples: DOWNLOADS, baseline_name: files.name, baseline: median(theirs), ratio_goal: 1 / 0.9 },
     ...memory("downloaded", idle, peaks, grew),
   ];
 }
