@@ -1,21 +1,12 @@
 // Steps that journeys with a second person share: inviting, redeeming, codes of a second factor.
 import { expect, type Browser, type Page } from "@playwright/test";
-import { createHmac } from "node:crypto";
+import { totp } from "../lib/totp.mjs";
 import { fillLogin, hydrated, open, reauthenticate } from "./steps";
+
+export { totp };
 
 /** What a colleague chooses. */
 export const PASSWORD = "seven slow rivers bend";
-
-/** The code that an app with this key shows, so many steps of 30 s from now (RFC 6238, on RFC 4648's base32). */
-export function totp(key: string, steps = 0) {
-  const bits = [...key.replaceAll(" ", "")].map((c) => "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".indexOf(c).toString(2).padStart(5, "0")).join("");
-  const secret = Buffer.from(bits.match(/.{8}/g)!.map((byte) => parseInt(byte, 2)));
-  const counter = Buffer.alloc(8);
-  counter.writeBigUInt64BE(BigInt(Math.floor(Date.now() / 30_000) + steps));
-  const mac = createHmac("sha1", secret).update(counter).digest();
-  const at = mac[19] & 15;
-  return String((mac.readUInt32BE(at) & 0x7fffffff) % 1_000_000).padStart(6, "0");
-}
 
 /** Logs in with the password and a code. */
 export async function logInWith(page: Page, name: string, code: string) {

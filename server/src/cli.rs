@@ -14,7 +14,7 @@ use crate::{
     serve::{self, StartError},
     settings::{Overrides, Settings},
 };
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 use quorate_core::audit::{SyslogServer, WebhookUrl};
 use std::{io::IsTerminal, net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 use tracing_subscriber::EnvFilter;
@@ -158,6 +158,11 @@ struct Shipping {
 /// The unit, as it is installed.
 const UNIT: &str = include_str!("../quorate.service");
 
+/// The definition of all commands and flags.
+pub fn command() -> clap::Command {
+    Cli::command()
+}
+
 /// Runs the command line of this process.
 pub fn run() -> ExitCode {
     let cli = Cli::parse();
@@ -270,7 +275,6 @@ fn quiet(filter: EnvFilter, (library, level): &(&str, &str)) -> EnvFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_consistent() {

@@ -6,6 +6,8 @@ mod approvals;
 mod audit;
 mod audit_shipping;
 mod command_line;
+#[cfg(test)] // clippy allows `unwrap` in test modules only
+mod compatibility;
 mod fleet;
 mod hosts;
 mod keys;

@@ -10,7 +10,11 @@ use quorate_core::{
 use quorate_domain::{Role, Scope, UserId, tokens::CreateToken, users::UserSummary};
 use quorate_server::{serve, settings::Settings};
 use quorate_store::{MasterKey, Store};
-use quorate_testkit::etcd::{VERSION, programs_for_console};
+use quorate_testkit::{
+    app::is_active,
+    etcd::{PATIENCE, VERSION, programs_for_console},
+    until::until_some,
+};
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, redirect::Policy};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value;
@@ -41,13 +45,17 @@ impl App {
     /// The same with other settings.
     pub async fn with(change: impl FnOnce(&mut Settings)) -> Self {
         let dir = tempfile::Builder::new().prefix("q").tempdir().expect("directory");
+        Self::open(dir, TestClock::default(), change).await
+    }
+
+    /// A console on a data directory that may already have content.
+    pub async fn open(dir: TempDir, clock: TestClock, change: impl FnOnce(&mut Settings)) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
         let address = listener.local_addr().expect("address");
         let mut settings = Settings { data_dir: dir.path().to_owned(), listen: address, ..Settings::default() };
         change(&mut settings);
         let key = MasterKey::load_or_create(dir.path(), None).expect("key");
         let store = Store::open(dir.path(), key).await.expect("store");
-        let clock = TestClock::default();
         let shared: Arc<dyn Clock> = Arc::new(clock.clone());
         programs_for_console(dir.path(), VERSION);
         let mut config = Config::new(dir.path().to_owned());
@@ -105,6 +113,17 @@ impl App {
             request = request.json(&body);
         }
         outcome(request).await
+    }
+
+    /// Waits until an operation is done. Fails at once, with the reason, if it pauses or ends in another state.
+    pub async fn done(&self, token: &str, operation: &str) {
+        let path = format!("/operations/{operation}");
+        let summary = until_some(PATIENCE, "the operation pauses or ends", async || {
+            let (_, detail) = self.api(token, Method::GET, &path, Value::Null).await;
+            (!is_active(&detail)).then(|| detail["summary"].clone())
+        })
+        .await;
+        assert_eq!(summary["state"], "done", "{summary}");
     }
 
     /// Another way into its database, as the command line has one.
@@ -211,7 +230,7 @@ pub async fn outcome(request: RequestBuilder) -> (StatusCode, Value) {
     (response.status(), response.json().await.unwrap_or(Value::Null))
 }
 
-/// Polls `what` until it holds or ten seconds have passed.
+/// Polls `what` until it holds. A busy machine is no failure, so the deadline is generous.
 pub async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
     let wait = async {
         let mut tick = tokio::time::interval(Duration::from_millis(20));
@@ -219,5 +238,5 @@ pub async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut()
             tick.tick().await;
         }
     };
-    assert!(tokio::time::timeout(Duration::from_secs(10), wait).await.is_ok(), "not in time: {what}");
+    assert!(tokio::time::timeout(PATIENCE, wait).await.is_ok(), "not in time: {what}");
 }

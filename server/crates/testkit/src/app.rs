@@ -213,6 +213,20 @@ impl App {
         text(&started["operation"])
     }
 
+    /// Waits until the step with this index has begun.
+    ///
+    /// # Panics
+    /// At once, with the reason, if the operation pauses or ends before that step.
+    pub async fn begins(&self, operation: &str, step: usize, deadline: Duration) {
+        until(deadline, "the step begins", async || {
+            let detail = self.get(&format!("/operations/{operation}")).await;
+            let begun = detail["steps"][step] != "waiting";
+            assert!(begun || is_active(&detail), "the operation stopped before step {step}: {}", detail["summary"]);
+            begun
+        })
+        .await;
+    }
+
     /// Waits until an operation rests or ended and gives it in full.
     ///
     /// # Panics
@@ -220,8 +234,10 @@ impl App {
     pub async fn rest(&self, operation: &str, deadline: Duration) -> Value {
         let mut detail = Value::Null;
         until(deadline, "the operation rests", async || {
+            // Each response renders the whole plan; asked without a pause, a debug build spends a core on that.
+            tokio::time::sleep(Duration::from_millis(150)).await;
             detail = self.get(&format!("/operations/{operation}")).await;
-            !["running", "cancelling", "undoing"].contains(&detail["summary"]["state"].as_str().unwrap_or(""))
+            !is_active(&detail)
         })
         .await;
         detail
@@ -237,6 +253,11 @@ impl App {
         assert_eq!(detail["summary"]["state"], "done", "{}\n{output:#?}", detail["summary"]["reason"]);
         detail
     }
+}
+
+/// Whether the engine is still working on an operation, given as `GET /operations/{id}` returns it.
+pub fn is_active(detail: &Value) -> bool {
+    ["running", "cancelling", "undoing"].contains(&detail["summary"]["state"].as_str().unwrap_or(""))
 }
 
 /// The text of a JSON string.

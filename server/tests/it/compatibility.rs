@@ -1,0 +1,17 @@
+//! Compatibility with every release under `tests/releases`. The files there are written once, by the release itself, and
+//! never edited. `docs/testing.md` explains how to add a release.
+
+mod data;
+mod interface;
+mod openapi;
+
+use std::path::{Path, PathBuf};
+
+/// One directory per release.
+fn releases() -> Vec<PathBuf> {
+    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
+    let mut releases: Vec<PathBuf> = top.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(!releases.is_empty(), "no release in {}", top.display());
+    releases.sort();
+    releases
+}

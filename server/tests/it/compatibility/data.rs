@@ -1,0 +1,201 @@
+//! Opens the data directory that each release wrote (`end2end/release/record-data.mjs`) and uses everything in it.
+
+use super::releases;
+use crate::{second_factor::code, support::App};
+use quorate_core::clock::TestClock;
+use quorate_domain::Timestamp;
+use quorate_testkit::{
+    etcd::{PATIENCE, VERSION, etcd_binary},
+    until::until,
+};
+use reqwest::{Client, Method, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+use tempfile::TempDir;
+
+/// `expected.json`: what the release itself reported about its data.
+#[derive(Deserialize)]
+struct Expected {
+    /// The database stores absolute paths of backup storage, so the archive is unpacked where it was recorded.
+    directory: PathBuf,
+    now: i64,
+    password: String,
+    totp_key: String,
+    token: String,
+    approver_token: String,
+    audit_head: String,
+    encrypted_values: usize,
+    etcd_flags: Vec<String>,
+    etcd_url: String,
+    cluster: String,
+    snapshot: String,
+    console_backup: PathBuf,
+    key_export: String,
+    key_undo: String,
+    paused_import: String,
+    paused_install: String,
+    approval: String,
+    /// JSON responses by path.
+    responses: BTreeMap<String, Value>,
+    /// SHA-256 of downloads by path.
+    downloads: BTreeMap<String, String>,
+}
+
+fn run(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn quorate(data_dir: &Path, arguments: &[&str]) -> String {
+    run(Command::new(env!("CARGO_BIN_EXE_quorate")).args(arguments).arg("--data-dir").arg(data_dir))
+}
+
+/// Later releases may add fields, but must not change or drop any.
+fn assert_contains(actual: &Value, expected: &Value, at: &str) {
+    match (actual, expected) {
+        (Value::Object(_), Value::Object(fields)) => {
+            fields.iter().for_each(|(name, field)| assert_contains(&actual[name], field, &format!("{at}.{name}")));
+        }
+        (Value::Array(actual), Value::Array(expected)) if actual.len() == expected.len() => {
+            for (index, (actual, expected)) in actual.iter().zip(expected).enumerate() {
+                assert_contains(actual, expected, &format!("{at}[{index}]"));
+            }
+        }
+        _ => assert_eq!(actual, expected, "{at}"),
+    }
+}
+
+struct Opened {
+    app: App,
+    expected: Expected,
+    scratch: TempDir,
+}
+
+impl Opened {
+    async fn new(release: &Path) -> Self {
+        let expected: Expected = serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
+        // An interrupted run may have left it behind.
+        let _ = fs::remove_dir_all(&expected.directory);
+        let (parent, name) = (expected.directory.parent().unwrap(), expected.directory.file_name().unwrap());
+        let directory = tempfile::Builder::new().prefix(name).rand_bytes(0).tempdir_in(parent).unwrap();
+        let archive = release.join("data.tar.gz");
+        run(Command::new("tar").arg("--no-same-owner").arg("-xzf").arg(archive).arg("-C").arg(directory.path()));
+        let app = App::open(directory, TestClock::new(Timestamp(expected.now)), |_| {}).await;
+        Self { app, expected, scratch: tempfile::tempdir().unwrap() }
+    }
+
+    async fn call(&self, token: &str, method: Method, path: &str, body: Value) -> Value {
+        let (status, response) = self.app.api(token, method, path, body).await;
+        assert!(status.is_success(), "{path}: {status} {response}");
+        response
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        self.call(&self.expected.token, Method::GET, path, Value::Null).await
+    }
+
+    async fn post(&self, path: &str) -> Value {
+        self.call(&self.expected.token, Method::POST, path, json!({})).await
+    }
+
+    async fn download(&self, path: &str) -> Vec<u8> {
+        let request = Client::new().get(self.app.url(&format!("/api/v1{path}"))).bearer_auth(&self.expected.token);
+        request.send().await.unwrap().error_for_status().unwrap().bytes().await.unwrap().to_vec()
+    }
+
+    async fn assert_records_unchanged(&self) {
+        for (path, expected) in &self.expected.responses {
+            assert_contains(&self.get(path).await, expected, path);
+        }
+        for (path, sha256) in &self.expected.downloads {
+            assert_eq!(&format!("{:x}", Sha256::digest(self.download(path).await)), sha256, "{path}");
+        }
+    }
+
+    async fn assert_login_with_second_factor(&self) {
+        let browser = self.app.browser();
+        let step: Value = browser.log_in("operator", &self.expected.password).await.json().await.unwrap();
+        assert_eq!(step, "code");
+        let code = code(&self.app, &self.expected.totp_key, 1);
+        assert_eq!(browser.form("finish_login", &[("code", &code), ("next", "/")]).await.status(), StatusCode::OK);
+        assert_eq!(browser.who().await.as_deref(), Some("operator"));
+    }
+
+    /// Brings the recorded cluster back from the recorded snapshot.
+    async fn start_etcd(&self) -> tokio::process::Child {
+        let (etcd, flags) = (etcd_binary(VERSION), &self.expected.etcd_flags);
+        let (file, data) = (self.scratch.path().join("snapshot.db"), self.scratch.path().join("etcd"));
+        fs::write(&file, self.download(&format!("/snapshots/{}/file", self.expected.snapshot)).await).unwrap();
+        let mut restore = Command::new(etcd.with_file_name("etcdutl"));
+        run(restore.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(&data).args(flags));
+        let url = &self.expected.etcd_url;
+        let peer = flags.iter().find_map(|flag| flag.strip_prefix("--initial-advertise-peer-urls=")).unwrap();
+        let mut command = tokio::process::Command::new(etcd);
+        command.args(flags).arg("--data-dir").arg(data).args(["--listen-peer-urls", peer]);
+        command.args(["--listen-client-urls", url, "--advertise-client-urls", url]);
+        let child = command.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+        let path = format!("/clusters/{}", self.expected.cluster);
+        let has_leader = async || !self.get(&path).await["leader"].is_null();
+        until(PATIENCE, "the cluster has a leader", has_leader).await;
+        child
+    }
+
+    async fn assert_pending_work_completes(&self) {
+        let Expected { cluster, paused_import, paused_install, approval, .. } = &self.expected;
+        let keys = format!("/clusters/{cluster}/keys");
+        let value = async |key: &str| self.download(&format!("{keys}/value/raw?key={key}")).await;
+
+        self.post(&format!("/operations/{paused_import}/retry")).await;
+        self.app.done(&self.expected.token, paused_import).await;
+        assert_eq!(value("/imported/a").await, b"imported value");
+
+        let (approver, approve) = (&self.expected.approver_token, format!("/approvals/{approval}/approve"));
+        let started = self.call(approver, Method::POST, &approve, json!({"reason": "reviewed"})).await;
+        self.app.done(approver, started["operation"].as_str().unwrap()).await;
+        assert_eq!(self.get(&format!("{keys}?prefix=/old/")).await["entries"], json!([]));
+
+        self.post(&format!("{keys}/undos/{}", self.expected.key_undo)).await;
+        assert_eq!(value("/app/config").await, b"first value");
+
+        let upload = Client::new().post(self.app.url(&format!("/api/v1{keys}/files?name=export")));
+        let upload = upload.bearer_auth(&self.expected.token).body(self.expected.key_export.clone());
+        let file: Value = upload.send().await.unwrap().json().await.unwrap();
+        assert_eq!(file["keys"], "3", "{file}");
+
+        // Its host no longer exists, so this is the only choice that can end it.
+        self.post(&format!("/operations/{paused_install}/hand-over")).await;
+        assert_eq!(self.get(&format!("/operations/{paused_install}")).await["summary"]["state"], "handed_over");
+    }
+
+    /// Rotating the master key of a restored console backup decrypts every secret in the database.
+    fn assert_console_backup_restores(&self) {
+        let (restored, key) = (self.scratch.path().join("restored"), self.app.data_dir().join("master.key"));
+        let from = self.expected.console_backup.to_str().unwrap();
+        quorate(&restored, &["restore", "--from", from, "--key", key.to_str().unwrap()]);
+        quorate(&restored, &["audit", "verify", "--from-anchor", &self.expected.audit_head]);
+        let rotated = quorate(&restored, &["secrets", "rotate"]);
+        assert!(rotated.contains(&format!(" {} values", self.expected.encrypted_values)), "{rotated}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_data_directory_of_every_release_opens_intact() {
+    for release in releases() {
+        let opened = Opened::new(&release).await;
+        opened.assert_records_unchanged().await;
+        opened.assert_login_with_second_factor().await;
+        opened.assert_console_backup_restores();
+        let _etcd = opened.start_etcd().await;
+        opened.assert_pending_work_completes().await;
+        let verdict = opened.get(&format!("/audit/verify?anchor={}", opened.expected.audit_head)).await;
+        assert_eq!(verdict["finding"], "whole", "{verdict}");
+    }
+}

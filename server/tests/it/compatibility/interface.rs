@@ -1,0 +1,143 @@
+//! The public interface as a list of facts, one per line. Every fact of a release must still hold.
+//!
+//! A fact of the form `X requires Y` is the exception: it may disappear, but it must not appear for a released `X`.
+
+use super::{openapi, releases};
+use crate::{
+    keys::Keys,
+    support::{App, until},
+};
+use quorate_domain::Role;
+use quorate_server::settings::Settings;
+use reqwest::Method;
+use serde_json::Value;
+use std::{collections::BTreeSet, fs, path::Path};
+
+pub type Facts = BTreeSet<String>;
+
+/// Routes that the OpenAPI document does not describe.
+const OTHER_ROUTES: [&str; 16] = [
+    "/api/v1/openapi.json",
+    "/events",
+    "/healthz",
+    "/login/oidc",
+    "/login/oidc/again",
+    "/login/oidc/callback",
+    "/metrics",
+    "/readyz",
+    "/transfers/audit",
+    "/transfers/clusters/ID/export",
+    "/transfers/clusters/ID/journals",
+    "/transfers/clusters/ID/keys/files",
+    "/transfers/clusters/ID/keys/files/ID",
+    "/transfers/clusters/ID/value",
+    "/transfers/snapshots",
+    "/transfers/snapshots/ID",
+];
+
+/// The differences that would break a program written against `released`.
+pub fn breaks(released: &Facts, current: &Facts) -> Vec<String> {
+    let removed = released.difference(current).filter(|fact| !fact.contains(" requires "));
+    let required = current
+        .difference(released)
+        .filter(|fact| fact.split_once(" requires ").is_some_and(|(subject, _)| released.contains(subject)));
+    removed.map(|fact| format!("removed: {fact}")).chain(required.map(|fact| format!("new: {fact}"))).collect()
+}
+
+fn command_line(at: &str, command: &clap::Command, facts: &mut Facts) {
+    facts.insert(at.to_owned());
+    for argument in command.get_arguments() {
+        let name = match argument.get_index() {
+            Some(index) => format!("<argument {index}>"),
+            None => format!("--{}", argument.get_long().unwrap()),
+        };
+        let flag = format!("{at} {name}");
+        let takes_value = argument.get_action().takes_values();
+        facts.insert(format!("{flag} takes {}", if takes_value { "a value" } else { "no value" }));
+        facts.extend(argument.get_short().map(|short| format!("{at} -{short}")));
+        facts.extend(argument.get_env().map(|variable| format!("{flag} reads {}", variable.display())));
+        facts.extend(argument.get_default_values().iter().map(|value| format!("{flag} defaults to {value:?}")));
+        facts.extend(argument.get_possible_values().iter().map(|value| format!("{flag} can be {}", value.get_name())));
+        if argument.is_required_set() {
+            facts.insert(format!("{at} requires {name}"));
+        }
+    }
+    for inner in command.get_subcommands().filter(|inner| inner.get_name() != "help") {
+        command_line(&format!("{at} {}", inner.get_name()), inner, facts);
+    }
+}
+
+fn config_keys() -> Facts {
+    let Value::Object(defaults) = serde_json::to_value(Settings::default()).unwrap() else { panic!("not a table") };
+    defaults.iter().map(|(key, value)| format!("config {key} defaults to {value}")).collect()
+}
+
+fn make_targets() -> Facts {
+    let makefile = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../Makefile")).unwrap();
+    let documented = makefile.lines().filter(|line| !line.starts_with('\t') && line.contains(" ## "));
+    documented.filter_map(|line| line.split_once(':')).map(|(target, _)| format!("make {target}")).collect()
+}
+
+async fn other_routes(app: &App) -> Facts {
+    let browser = app.logged_in("admin").await;
+    let mut facts = Facts::new();
+    for path in OTHER_ROUTES {
+        // The router lists the methods of a route when it refuses one.
+        let request = browser.client.request(Method::OPTIONS, app.url(path)).header("sec-fetch-site", "same-origin");
+        let response = request.send().await.unwrap();
+        let allowed = response.headers().get("allow").map_or("", |methods| methods.to_str().unwrap());
+        facts.extend(allowed.split_terminator(',').map(|method| format!("{method} {path}")));
+    }
+    facts
+}
+
+async fn metrics(keys: &Keys) -> Facts {
+    // Some metrics exist only with TLS or an open event stream. Both consoles share the recorder of this process.
+    let _tls = App::with(|settings| settings.tls_self_signed = true).await;
+    let browser = keys.app.logged_in(Role::Viewer.as_str()).await;
+    let _stream = browser.get("/events").header("accept", "text/event-stream").send().await.unwrap();
+    let scrape = async || keys.http.get(keys.app.url("/metrics")).send().await.unwrap().text().await.unwrap();
+    until("the TLS metric appears", async || scrape().await.contains("quorate_tls_")).await;
+    let mut facts = Facts::new();
+    for line in scrape().await.lines() {
+        if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' ')) {
+            facts.insert(format!("metric {name} is a {kind}"));
+        } else if let Some((name, rest)) = line.split_once('{')
+            // Backup metrics get their first sample from a periodic job, so their labels are not stable here.
+            && !name.contains("_backup_")
+            && !name.contains("_drill_")
+            && !name.contains("_p99_")
+        {
+            for (label, value) in rest.split_once('}').unwrap().0.split(',').filter_map(|pair| pair.split_once('=')) {
+                facts.insert(format!("metric {name} has the label {label}"));
+                if ["level", "state"].contains(&label) {
+                    facts.insert(format!("metric {name} label {label} can be {value}"));
+                }
+            }
+        }
+    }
+    facts
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_that_was_released_disappears_and_no_new_input_is_required() {
+    let keys = Keys::of(1).await;
+    let mut current = openapi::facts(&serde_json::to_value(quorate_server::api::document()).unwrap());
+    let mut command = quorate_server::cli::command();
+    command.build();
+    command_line("quorate", &command, &mut current);
+    current.extend(quorate_operations::kinds::all().iter().map(|kind| format!("operation kind {}", kind.name())));
+    current.extend(config_keys());
+    current.extend(make_targets());
+    current.extend(other_routes(&keys.app).await);
+    current.extend(metrics(&keys).await);
+
+    if let Some(file) = std::env::var_os("QUORATE_RECORD_INTERFACE") {
+        fs::write(file, current.iter().map(|fact| format!("{fact}\n")).collect::<String>()).unwrap();
+    }
+    for release in releases() {
+        let released = fs::read_to_string(release.join("interface.txt")).unwrap().lines().map(String::from).collect();
+        let found = breaks(&released, &current);
+        assert!(found.is_empty(), "incompatible with {}:\n{}", release.display(), found.join("\n"));
+    }
+}
