@@ -92,8 +92,7 @@ async fn a_request_is_made_by_one_seen_by_others_and_started_by_a_second() {
     let (status, started) = keys.app.api(&second, Method::POST, &of("/approve"), body.clone()).await;
     assert_eq!((status, &started["outcome"]), (StatusCode::ACCEPTED, &json!("started")), "{started}");
     let operation = format!("/operations/{}", started["operation"].as_str().expect("an id"));
-    until("it is done", async || keys.json(Method::GET, &operation, Value::Null).await["summary"]["state"] == "done")
-        .await;
+    keys.done(&started).await;
     let detail = keys.json(Method::GET, &operation, Value::Null).await;
     assert_eq!(detail["summary"]["actor"], "token:admin (admin)");
     assert_eq!((&detail["summary"]["approved_by"], &detail["approval"]), (&json!("token:second (second)"), &json!(id)));

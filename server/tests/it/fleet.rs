@@ -114,9 +114,7 @@ async fn whoever_works_on_a_cluster_keeps_others_off_until_it_is_over() {
     assert_eq!(keys.maintain(Role::Admin, hour.clone()).await.0, StatusCode::OK);
     let (status, started) = keys.operate().await;
     assert_eq!(status, StatusCode::ACCEPTED, "{started}");
-    let operation = format!("/operations/{}", started["operation"].as_str().expect("an id"));
-    until("it has ended", async || keys.json(Method::GET, &operation, Value::Null).await["summary"]["state"] == "done")
-        .await;
+    keys.done(&started).await;
     keys.app.clock.advance(HOUR);
     until("it is over", async || keys.get("", &[]).await["notes"]["maintenance"].is_null()).await;
     let rows: Vec<String> =

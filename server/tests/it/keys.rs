@@ -61,11 +61,7 @@ impl Keys {
         let plan = self.json(Method::POST, "/plans", json!({"kind": "adopt_cluster", "params": params})).await;
         let start = json!({"kind": "adopt_cluster", "params": plan["params"], "digest": plan["digest"]});
         let started = self.json(Method::POST, "/operations", start).await;
-        let operation = format!("/operations/{}", started["operation"].as_str().expect("an id"));
-        until("the cluster is adopted", async || {
-            self.json(Method::GET, &operation, Value::Null).await["summary"]["state"] == "done"
-        })
-        .await;
+        self.done(&started).await;
         let clusters = self.json(Method::GET, "/clusters", Value::Null).await;
         let mut clusters = clusters.as_array().expect("clusters").iter();
         let cluster = clusters.find(|cluster| cluster["name"] == name).expect("it is listed");
@@ -74,6 +70,11 @@ impl Keys {
         until("the cluster is seen", async || !self.json(Method::GET, &path, Value::Null).await["leader"].is_null())
             .await;
         cluster
+    }
+
+    /// Waits until the operation that this response started is done.
+    pub(crate) async fn done(&self, started: &Value) {
+        self.app.done(&self.tokens[2], started["operation"].as_str().expect("an id")).await;
     }
 
     pub(crate) fn request(&self, role: Role, method: Method, path: &str) -> RequestBuilder {

@@ -7,7 +7,7 @@ use quorate_testkit::{
 };
 use reqwest::Method;
 use secrecy::ExposeSecret;
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_learner_gets_a_vote_where_etcd_asks_for_users() {
@@ -29,10 +29,6 @@ async fn a_learner_gets_a_vote_where_etcd_asks_for_users() {
     let plan = keys.json(Method::POST, "/plans", json!({"kind": "promote_member", "params": params})).await;
     let start = json!({"kind": "promote_member", "params": plan["params"], "digest": plan["digest"]});
     let started = keys.json(Method::POST, "/operations", start).await;
-    let operation = format!("/operations/{}", started["operation"].as_str().expect("an id"));
-    until(PATIENCE, "it is promoted", async || {
-        keys.json(Method::GET, &operation, Value::Null).await["summary"]["state"] == "done"
-    })
-    .await;
+    keys.done(&started).await;
     until(PATIENCE, "the screen shows its vote", async || member().await["role"] == "voter").await;
 }

@@ -158,7 +158,7 @@ async fn a_deletion_and_an_import_that_die_in_the_middle_end_as_if_nothing_had_b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deletion_that_died_is_taken_back_even_by_a_console_that_dies_again() {
+async fn soak_a_deletion_that_died_is_taken_back_even_by_a_console_that_dies_again() {
     let mut site = Site::raise().await;
     site.fill("/app/", 1, "value ").await;
     let (wanted, _) = site.below("/app/").await;
@@ -176,7 +176,7 @@ async fn a_deletion_that_died_is_taken_back_even_by_a_console_that_dies_again() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_dies_in_the_middle_ends_or_is_taken_back_to_the_last_byte() {
+async fn soak_a_copy_that_dies_in_the_middle_ends_or_is_taken_back_to_the_last_byte() {
     let mut site = Site::raise().await;
     site.fill("/from/", 1, "new ").await;
     for prefix in ["/ends/", "/back/"] {

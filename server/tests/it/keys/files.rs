@@ -74,7 +74,5 @@ async fn run(keys: &Keys, kind: &str, params: Value) {
     let plan = keys.json(Method::POST, "/plans", json!({"kind": kind, "params": params})).await;
     let start = json!({"kind": kind, "params": plan["params"], "digest": plan["digest"]});
     let started = keys.json(Method::POST, "/operations", start).await;
-    let operation = format!("/operations/{}", started["operation"].as_str().expect("an id"));
-    until("it is done", async || keys.json(Method::GET, &operation, Value::Null).await["summary"]["state"] == "done")
-        .await;
+    keys.done(&started).await;
 }

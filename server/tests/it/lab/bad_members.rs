@@ -40,7 +40,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_host_that_dies_costs_the_cluster_nothing_and_the_add_goes_on_with_it() {
+async fn soak_a_new_host_that_dies_costs_the_cluster_nothing_and_the_add_goes_on_with_it() {
     let mut cluster = Cluster::of(2).await;
     let spare = cluster.site.lab.hosts()[2].clone();
     // Before its etcd starts: the learner is listed and nobody is there.
@@ -76,7 +76,7 @@ async fn a_new_host_that_dies_costs_the_cluster_nothing_and_the_add_goes_on_with
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_dies_during_an_add_is_waited_for_and_no_member_is_added_meanwhile() {
+async fn soak_a_leader_that_dies_during_an_add_is_waited_for_and_no_member_is_added_meanwhile() {
     let mut cluster = Cluster::on(4, 3).await;
     let hosts = cluster.site.lab.hosts().to_vec();
     let (leader, spare) = (hosts[cluster.leading().await].clone(), &hosts[3]);
@@ -94,7 +94,7 @@ async fn a_leader_that_dies_during_an_add_is_waited_for_and_no_member_is_added_m
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_during_a_removal_refuses_it_and_the_member_runs_on() {
+async fn soak_a_partition_during_a_removal_refuses_it_and_the_member_runs_on() {
     let mut cluster = Cluster::of(3).await;
     let hosts = cluster.site.lab.hosts().to_vec();
     let leading = cluster.leading().await;
@@ -118,7 +118,7 @@ async fn a_partition_during_a_removal_refuses_it_and_the_member_runs_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_port_that_is_blocked_in_one_direction_is_found_before_anything_changes() {
+async fn soak_a_peer_port_that_is_blocked_in_one_direction_is_found_before_anything_changes() {
     let cluster = Cluster::of(2).await;
     let hosts = cluster.site.lab.hosts();
     let block = |from: &str| {
@@ -145,7 +145,7 @@ async fn a_peer_port_that_is_blocked_in_one_direction_is_found_before_anything_c
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_that_is_a_mount_point_is_used_and_old_data_in_it_is_never_touched() {
+async fn soak_a_data_directory_that_is_a_mount_point_is_used_and_old_data_in_it_is_never_touched() {
     let cluster = Cluster::of(2).await;
     let spare = &cluster.site.lab.hosts()[2];
     cluster.site.lab.exec(spare, "mkdir /var/lib/etcd && mount -t tmpfs -o size=1g,mode=755 none /var/lib/etcd").await;
@@ -168,7 +168,7 @@ async fn a_data_directory_that_is_a_mount_point_is_used_and_old_data_in_it_is_ne
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_dead_of_five_are_removed_together_before_one_is_replaced() {
+async fn soak_two_dead_of_five_are_removed_together_before_one_is_replaced() {
     let cluster = Cluster::on(5, 5).await;
     let hosts = cluster.site.lab.hosts();
     let dead = [&hosts[3], &hosts[4]];

@@ -69,11 +69,11 @@ async fn lost_in_the_middle(cut: impl AsyncFn(&Lab, &LabHost), mend: impl AsyncF
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_loses_power_leaves_a_choice_and_retry_finishes() {
+async fn soak_a_host_that_loses_power_leaves_a_choice_and_retry_finishes() {
     lost_in_the_middle(async |lab, host| lab.kill(host).await, async |lab, host| lab.start(host).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_whose_network_is_cut_leaves_a_choice_and_retry_finishes() {
+async fn soak_a_host_whose_network_is_cut_leaves_a_choice_and_retry_finishes() {
     lost_in_the_middle(async |lab, host| lab.unplug(host).await, async |lab, host| lab.heal(host).await).await;
 }

@@ -147,7 +147,7 @@ async fn a_drill_beside_a_member_and_on_a_bare_host_finds_what_there_was_and_lea
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drill_survives_neither_a_host_without_power_nor_a_dead_console_and_nothing_of_it_stays() {
+async fn soak_a_drill_survives_neither_a_host_without_power_nor_a_dead_console_and_nothing_of_it_stays() {
     let mut stage = Stage::raise().await;
     let lost = stage.held(1).await;
     stage.cluster.site.lab.kill(&stage.host(1).clone()).await;

@@ -47,7 +47,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_removal_left_on_a_dead_host_is_done_once_the_host_is_back() {
+async fn soak_what_a_removal_left_on_a_dead_host_is_done_once_the_host_is_back() {
     let cluster = Cluster::of(3).await;
     let at = cluster.follower().await;
     let dead = &cluster.site.lab.hosts()[at];
@@ -79,7 +79,7 @@ async fn what_a_removal_left_on_a_dead_host_is_done_once_the_host_is_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_etcd_that_may_be_somebody_elses_is_left_to_a_person() {
+async fn soak_an_etcd_that_may_be_somebody_elses_is_left_to_a_person() {
     let cluster = Cluster::of(3).await;
     let at = cluster.follower().await;
     let dead = &cluster.site.lab.hosts()[at];

@@ -1,4 +1,4 @@
-//! A host loses its power while keys are saved through the API: each save is answered, and the answer is right.
+//! Keys on an installed cluster: bulk operations, and saves while a host loses power.
 
 use super::{PATIENCE, cluster::Cluster};
 use quorate_testkit::until::{until, until_some};
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const BEFORE: usize = 5;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn saves_while_the_leaders_host_loses_power_are_answered_and_the_answers_are_right() {
+async fn soak_saves_while_the_leaders_host_loses_power_are_answered_and_the_answers_are_right() {
     let cluster = Cluster::of(3).await;
     let (app, lab) = (&cluster.site.app, &cluster.site.lab);
     let leader = lab.hosts()[cluster.leading().await].clone();
@@ -57,4 +57,32 @@ async fn saves_while_the_leaders_host_loses_power_are_answered_and_the_answers_a
     }
     lab.start(&leader).await;
     cluster.healthy(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_are_imported_copied_and_deleted_and_survive_a_shrink_to_one_member() {
+    let cluster = Cluster::of(3).await;
+    let (app, lab, id) = (&cluster.site.app, &cluster.site.lab, &cluster.id);
+    let stored = async || lab.exec(&lab.hosts()[0], "etcdctl get / --prefix").await;
+
+    let upload = reqwest::Client::new().post(app.url(&format!("/api/v1/clusters/{id}/keys/files?name=keys.ndjson")));
+    let uploaded = upload.bearer_auth(app.token()).body(r#"{"key": "/old/a", "value": "1"}"#).send().await;
+    let file: Value = uploaded.expect("a response").json().await.expect("json");
+    cluster.run("import_keys", json!({"cluster": id, "file": file["id"], "mode": "skip"})).await;
+    assert_eq!(stored().await, "/old/a\n1\n");
+
+    let copy = json!({"cluster": id, "from": id, "prefix": "/old/", "to_prefix": "/new/", "mode": "skip"});
+    cluster.run("copy_keys", copy).await;
+    assert_eq!(stored().await, "/new/a\n1\n/old/a\n1\n");
+
+    cluster.run("delete_keys", json!({"cluster": id, "prefix": "/old/"})).await;
+    assert_eq!(stored().await, "/new/a\n1\n");
+
+    cluster.run("shrink_cluster", json!({"cluster": id, "voters": 1})).await;
+    cluster.healthy(1).await;
+    let left = &lab.hosts()[cluster.leading().await];
+    assert_eq!(lab.exec(left, "etcdctl member list | wc -l; etcdctl get / --prefix").await, "1\n/new/a\n1\n");
+    for host in lab.hosts().iter().filter(|host| *host != left) {
+        assert_ne!(lab.exec(host, "systemctl is-active etcd; true").await, "active\n", "on {}", host.name);
+    }
 }

@@ -45,7 +45,7 @@ async fn trust_all(app: &App, ids: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hundred_hosts_are_looked_at_with_progress_and_each_says_what_is_wrong_with_it() {
+async fn soak_a_hundred_hosts_are_looked_at_with_progress_and_each_says_what_is_wrong_with_it() {
     let lab = Lab::lease(2).await;
     let dir = tempfile::tempdir().expect("a directory");
     let mut app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;

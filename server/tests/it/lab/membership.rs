@@ -47,7 +47,7 @@ async fn a_member_joins_leads_restarts_and_leaves_and_its_host_joins_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_console_that_dies_in_every_step_adds_one_member_and_no_two() {
+async fn soak_a_console_that_dies_in_every_step_adds_one_member_and_no_two() {
     let mut cluster = Cluster::of(2).await;
     let plan = cluster.plan("add_member", cluster.add(2)).await;
     let steps = plan["steps"].as_array().expect("steps").len();
@@ -74,7 +74,7 @@ async fn a_console_that_dies_in_every_step_adds_one_member_and_no_two() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_add_is_taken_back_from_its_last_step_as_if_it_had_never_been() {
+async fn soak_an_add_is_taken_back_from_its_last_step_as_if_it_had_never_been() {
     let cluster = Cluster::of(2).await;
     let hosts = cluster.site.lab.hosts();
     let spare = &hosts[2];
@@ -99,7 +99,7 @@ async fn an_add_is_taken_back_from_its_last_step_as_if_it_had_never_been() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_member_is_removed_or_replaced_and_a_needed_one_is_not() {
+async fn soak_a_dead_member_is_removed_or_replaced_and_a_needed_one_is_not() {
     let cluster = Cluster::of(3).await;
     let hosts = cluster.site.lab.hosts();
     let (needed, dead) = (cluster.member_id(&hosts[0]).await, &hosts[2]);
@@ -207,7 +207,7 @@ async fn drift_is_seen_as_a_difference_and_repaired_and_a_cluster_is_uninstalled
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_somebody_did_with_etcdctl_is_seen_and_the_next_plan_follows() {
+async fn soak_what_somebody_did_with_etcdctl_is_seen_and_the_next_plan_follows() {
     let cluster = Cluster::of(3).await;
     let hosts = cluster.site.lab.hosts();
     let id = cluster.member_id(&hosts[2]).await;

@@ -1,7 +1,7 @@
 //! etcd out of the hosts' package manager: the same cluster as from an archive, and nothing of it left running after undo.
 
 use super::{PATIENCE, Site, install::by_runbook};
-use quorate_testkit::{app::text, lab::LabHost, until::until};
+use quorate_testkit::{app::text, lab::LabHost};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -71,7 +71,7 @@ async fn packages_make_the_same_cluster_are_held_and_stay_after_an_uninstall() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn undo_removes_the_packages_and_brings_back_what_they_replaced() {
+async fn soak_undo_removes_the_packages_and_brings_back_what_they_replaced() {
     let site = site(2).await;
     let [fresh, used] = site.lab.hosts() else { panic!("two hosts") };
     // Of an earlier install from an archive.
@@ -87,8 +87,7 @@ async fn undo_removes_the_packages_and_brings_back_what_they_replaced() {
     let operation = site.app.start_operation("install_cluster", params(&site)).await;
     let path = format!("/operations/{operation}");
     // It stops right behind the packages, before the console has written a unit of its own.
-    until(PATIENCE, "the packages are being installed", async || site.app.get(&path).await["steps"][1] != "waiting")
-        .await;
+    site.app.begins(&operation, 1, PATIENCE).await;
     let (status, body) = site.app.request(Method::POST, &format!("{path}/cancel"), Some(json!({}))).await;
     assert!(status.is_success(), "{status} {body}");
     let stopped = site.app.rest(&operation, PATIENCE).await;
@@ -110,7 +109,7 @@ async fn undo_removes_the_packages_and_brings_back_what_they_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_runbook_installs_packages_too() {
+async fn soak_the_runbook_installs_packages_too() {
     let site = site(1).await;
     by_runbook(&site, params(&site)).await;
     site.assert_installed().await;

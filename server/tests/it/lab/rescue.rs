@@ -9,7 +9,7 @@ use quorate_testkit::{
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_dead_who_boot_together_after_a_rescue_are_stopped_by_the_console() {
+async fn soak_the_dead_who_boot_together_after_a_rescue_are_stopped_by_the_console() {
     let cluster = Cluster::of(3).await;
     let (lab, app) = (&cluster.site.lab, &cluster.site.app);
     let first = &lab.hosts()[0];
@@ -74,7 +74,7 @@ async fn the_dead_who_boot_together_after_a_rescue_are_stopped_by_the_console() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hosts_that_boot_without_the_disk_of_their_data_are_not_taken_for_empty_ones() {
+async fn soak_hosts_that_boot_without_the_disk_of_their_data_are_not_taken_for_empty_ones() {
     let cluster = Cluster::of(3).await;
     let (lab, app) = (&cluster.site.lab, &cluster.site.app);
     // As after an outage: fstab knows the disk, `nofail` lets the host boot without it, and etcd finds a bare directory.
@@ -136,7 +136,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sigkill_in_every_step_of_a_rescue_costs_nothing_but_time() {
+async fn soak_sigkill_in_every_step_of_a_rescue_costs_nothing_but_time() {
     let (mut cluster, params) = Cluster::without_quorum().await;
     let operation = cluster.site.app.start_operation("rescue_cluster", params).await;
     sigkill_in_every_step(&mut cluster.site, &operation).await;

@@ -37,7 +37,7 @@ fn said<'a>(detail: &'a Value, host: &str) -> Vec<&'a str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_host_gets_another_key_while_the_console_dies_and_one_that_was_off_gets_it_later() {
+async fn soak_every_host_gets_another_key_while_the_console_dies_and_one_that_was_off_gets_it_later() {
     let lab = Lab::lease(3).await;
     let dir = tempfile::tempdir().expect("a directory");
     let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;
@@ -111,7 +111,7 @@ async fn undo_brings_the_old_key_back_although_hosts_had_let_it_go() {
     site.lab.slow(host, 50).await;
     let operation = site.app.start_operation(KIND, json!({})).await;
     let path = format!("/operations/{operation}");
-    until(PATIENCE, "the old key goes", async || site.app.get(&path).await["steps"][2] != "waiting").await;
+    site.app.begins(&operation, 2, PATIENCE).await;
     site.app.post(&format!("{path}/cancel"), json!({})).await;
     let stopped = site.app.rest(&operation, PATIENCE).await;
     assert_eq!((&stopped["summary"]["state"], &stopped["steps"][2]), (&json!("stuck"), &json!("done")), "{stopped}");

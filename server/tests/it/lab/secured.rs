@@ -5,7 +5,7 @@ use super::foreign::{Foreign, Layout, PASSWORD};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_certificates_and_a_login_is_restored_in_place_and_rescued_from_its_last_host() {
+async fn soak_a_cluster_with_certificates_and_a_login_is_restored_in_place_and_rescued_from_its_last_host() {
     let foreign = Foreign::new([Layout::LogElsewhere; 3]).await;
     let nobody = foreign.etcdctl();
     let root = format!("{nobody} --user='root:{PASSWORD}'");

@@ -106,7 +106,7 @@ async fn fresh_hosts_are_as_fresh_after_undo() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_stood_there_before_comes_back() {
+async fn soak_what_stood_there_before_comes_back() {
     let site = Site::new(1).await;
     let host = &site.lab.hosts()[0];
     site.lab

@@ -1,4 +1,4 @@
-//! The README's commands and the systemd unit on a real host: the console starts, is ready, keeps its key out of the data directory,
+//! The manual's commands and the systemd unit on a real host: the console starts, is ready, keeps its key out of the data directory,
 //! reaches other hosts, and survives what an operator does with it.
 
 use super::PATIENCE;
@@ -17,11 +17,11 @@ async fn put(lab: &Lab, host: &LabHost, path: &str, mode: &str, content: &[u8]) 
     assert!(output.status.success(), "{path}: {output:?}");
 }
 
-/// What the README says under "Run it for real", for this host: without building, and with a certificate that is made where an
+/// The commands of the manual's "Install as a service", for this host: without building, and with a certificate that is made where an
 /// operator would put theirs.
-fn readme(address: &str) -> String {
-    let text = include_str!("../../../../README.md");
-    let section = text.split_once("## Run it for real").expect("the section").1;
+fn manual(address: &str) -> String {
+    let text = include_str!("../../../../docs/installation.md");
+    let section = text.split_once("## Install as a service").expect("the section").1;
     let block = section.split_once("```sh\n").and_then(|(_, rest)| rest.split_once("```")).expect("its commands").0;
     let commands: Vec<&str> = block.lines().collect();
     assert!(commands[0].starts_with("make build ") && commands[1].contains(" /usr/local/bin/quorate"), "{block}");
@@ -70,13 +70,13 @@ async fn reaches(host: &LabHost, lab: &Lab, other: &LabHost, token: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_readme_says_runs_the_console_on_a_host_of_its_own() {
+async fn what_the_manual_says_runs_the_console_on_a_host_of_its_own() {
     let lab = Lab::lease(2).await;
     let (host, other) = (&lab.hosts()[0], &lab.hosts()[1]);
     let binary = std::fs::read(Path::new(env!("CARGO_BIN_EXE_quorate"))).expect("the binary");
     put(&lab, host, "/usr/local/bin/quorate", "0755", &binary).await;
     drop(binary);
-    let ran = lab.exec_with_input(host, "bash", readme(&host.address).as_bytes()).await;
+    let ran = lab.exec_with_input(host, "bash", manual(&host.address).as_bytes()).await;
     assert!(ran.status.success(), "{ran:?}");
     let verified = lab.try_exec(host, "systemd-analyze verify /etc/systemd/system/quorate.service").await;
     let said = String::from_utf8_lossy(&verified.stderr).into_owned();

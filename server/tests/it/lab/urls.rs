@@ -94,7 +94,7 @@ async fn a_follower_gets_both_ports_anew_and_then_the_leader_its_peer_port() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_addresses_that_fails_is_taken_back_whole() {
+async fn soak_a_change_of_addresses_that_fails_is_taken_back_whole() {
     let cluster = Cluster::of(3).await;
     let lab = &cluster.site.lab;
     let hosts = lab.hosts();
@@ -131,7 +131,7 @@ async fn a_change_of_addresses_that_fails_is_taken_back_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_alone_moves_and_comes_back_although_nobody_else_vouches_for_it() {
+async fn soak_one_alone_moves_and_comes_back_although_nobody_else_vouches_for_it() {
     let cluster = Cluster::on(1, 1).await;
     let host = &cluster.site.lab.hosts()[0];
     cluster.run("update_member_urls", cluster.ports(host, 2390, Some(2389)).await).await;

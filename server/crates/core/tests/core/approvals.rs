@@ -126,6 +126,7 @@ impl Two {
         let permit = self.console.permit::<act::ViewOperations>(&Actor::cli(), Scope::Global).await.expect("a permit");
         until_some(PATIENCE, "the operation ends", async || {
             let detail = self.console.operation(&permit, id).await.expect("the operation");
+            assert_ne!(detail.summary.state, OperationState::Stuck, "{}", detail.summary.reason);
             (!detail.summary.state.unfinished()).then_some(detail)
         })
         .await

@@ -228,7 +228,7 @@ async fn a_member_that_dies_midway_leaves_a_failed_row_and_an_empty_vault() {
 }
 
 #[tokio::test]
-async fn one_that_is_cancelled_leaves_nothing_and_says_so() {
+async fn soak_one_that_is_cancelled_leaves_nothing_and_says_so() {
     let stage = Stage::raise(1, MANY).await;
     let row = stage.begun_to_send().await;
     stage.console.cancel_snapshot(&stage.taking().await, &row.id).await.expect("cancelled");

@@ -141,7 +141,7 @@ async fn a_database_that_is_cut_or_changed_leaves_nothing_in_the_bucket() {
 }
 
 #[tokio::test]
-async fn retention_waits_for_a_download_from_a_bucket() {
+async fn soak_retention_waits_for_a_download_from_a_bucket() {
     let stage = Stage::raise(1, 12).await;
     let server = Server::start().await;
     let vault = far(&stage, server.address).await;

@@ -84,7 +84,7 @@ async fn a_run_that_finds_nobody_for_ten_minutes_has_failed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_end_that_cannot_be_written_is_written_once_it_can_be() {
+async fn soak_an_end_that_cannot_be_written_is_written_once_it_can_be() {
     let stage = Stage::raise(1, MANY).await;
     let row = stage.begun_to_send().await;
     let options = SqliteConnectOptions::new().filename(stage.store.path());

@@ -426,6 +426,14 @@ fn plans() -> Vec<Plan> {
     plans
 }
 
+/// The plans that get a fault at each step. `make soak` takes every kind; other runs take one that can be rolled back, one
+/// with a point of no return, and one whose steps can stop midway.
+fn fault_plans() -> Vec<Plan> {
+    let all = std::env::var("NEXTEST_PROFILE").is_ok_and(|profile| profile == "soak");
+    let chosen = |plan: &Plan| all || ["add_member", "remove_member", "import_keys"].contains(&plan.kind.as_str());
+    plans().into_iter().filter(chosen).collect()
+}
+
 #[tokio::test]
 async fn the_straight_way_does_every_lane_once_and_logs_before_each() {
     for plan in plans() {
@@ -438,7 +446,7 @@ async fn the_straight_way_does_every_lane_once_and_logs_before_each() {
 
 #[tokio::test]
 async fn a_step_that_was_done_and_not_logged_is_done_twice_and_nothing_else_changes() {
-    for plan in plans() {
+    for plan in fault_plans() {
         for step in 0..plan.steps.len() {
             let bench = Bench::new(plan.clone()).await;
             assert_eq!(bench.work(Trouble::DieAfter(step), None).await, OperationState::Running);
@@ -451,7 +459,7 @@ async fn a_step_that_was_done_and_not_logged_is_done_twice_and_nothing_else_chan
 
 #[tokio::test]
 async fn death_after_each_log_entry_is_resumed() {
-    for plan in plans() {
+    for plan in fault_plans() {
         let waits = plan.steps.iter().filter(|step| step.waits.is_some()).count();
         for entry in 1..u32::try_from(plan.steps.len() * 2 + waits).expect("few") {
             let bench = Bench::new(plan.clone()).await;
@@ -464,7 +472,7 @@ async fn death_after_each_log_entry_is_resumed() {
 
 #[tokio::test]
 async fn a_failure_at_each_step_can_be_retried_or_taken_back_whole() {
-    for plan in plans() {
+    for plan in fault_plans() {
         for step in 0..plan.steps.len() {
             let bench = Bench::new(plan.clone()).await;
             assert_eq!(bench.work(Trouble::Fail(step), None).await, OperationState::Stuck);
@@ -484,7 +492,7 @@ async fn a_failure_at_each_step_can_be_retried_or_taken_back_whole() {
 
 #[tokio::test]
 async fn an_undo_that_died_in_the_middle_is_undone_twice() {
-    for plan in plans() {
+    for plan in fault_plans() {
         let last = plan.point_of_no_return.map_or(plan.steps.len(), |p| p as usize).saturating_sub(1);
         for step in 0..last {
             let bench = Bench::new(plan.clone()).await;

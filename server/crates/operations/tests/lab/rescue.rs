@@ -92,7 +92,7 @@ async fn from_one_of_three_every_key_comes_back_and_the_dead_who_boot_together_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_majority_that_comes_back_while_a_rescue_waits_keeps_all_it_has() {
+async fn soak_an_old_majority_that_comes_back_while_a_rescue_waits_keeps_all_it_has() {
     let (world, _, params) = lost(3, 1).await;
     let operation = world.start("rescue_cluster", params).await;
     world.rests(&operation, OperationState::Waiting).await;
@@ -122,7 +122,7 @@ async fn an_old_majority_that_comes_back_while_a_rescue_waits_keeps_all_it_has()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_two_of_five_both_go_on_and_undo_before_brings_the_old_data_back() {
+async fn soak_from_two_of_five_both_go_on_and_undo_before_brings_the_old_data_back() {
     let (world, had, params) = lost(5, 2).await;
     let before = world.lab.exec(&world.lab.hosts()[0], "ls /var/lib/etcd/member; grep token /etc/etcd/etcd.conf").await;
     let operation = world.start("rescue_cluster", params.clone()).await;
@@ -140,7 +140,7 @@ async fn from_two_of_five_both_go_on_and_undo_before_brings_the_old_data_back() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rescue_takes_up_what_a_restore_left_held_and_its_undo_leaves_it_held() {
+async fn soak_a_rescue_takes_up_what_a_restore_left_held_and_its_undo_leaves_it_held() {
     let world = World::new(3, 3).await;
     for n in 0..20 {
         world.etcdctl(&format!("put app/{n} value-{n}")).await;
@@ -191,7 +191,7 @@ async fn a_rescue_takes_up_what_a_restore_left_held_and_its_undo_leaves_it_held(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivors_database_and_a_snapshot_are_ways_out_too_and_the_cluster_grows_back() {
+async fn soak_a_survivors_database_and_a_snapshot_are_ways_out_too_and_the_cluster_grows_back() {
     let world = World::new(3, 2).await;
     let host = |at: usize| HostId::from_random([world.lab.hosts()[at].number; 10]);
     for n in 0..20 {

@@ -92,7 +92,7 @@ async fn deleted_keys_come_back_and_undo_brings_back_what_was_written_since() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_loses_power_in_the_middle_is_held_when_it_comes_back_and_retry_finishes() {
+async fn soak_a_host_that_loses_power_in_the_middle_is_held_when_it_comes_back_and_retry_finishes() {
     let world = damaged().await;
     let operation = world.start("restore_in_place", params(&world)).await;
     world.begins(&operation, "stop_followers").await;
@@ -110,7 +110,7 @@ async fn a_host_that_loses_power_in_the_middle_is_held_when_it_comes_back_and_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_that_is_a_mount_point_is_restored_in_place_and_comes_back() {
+async fn soak_a_data_directory_that_is_a_mount_point_is_restored_in_place_and_comes_back() {
     // As a disk of its own has it.
     let mount = "mkdir -p /var/lib/etcd && mount -t tmpfs -o size=2g,mode=0700 disk /var/lib/etcd && mkdir -m 0700 /var/lib/etcd/lost+found";
     let world = World::on(1, 1, mount).await;
@@ -142,7 +142,7 @@ async fn a_data_directory_that_is_a_mount_point_is_restored_in_place_and_comes_b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_in_a_directory_of_its_own_is_set_aside_and_comes_back() {
+async fn soak_a_log_in_a_directory_of_its_own_is_set_aside_and_comes_back() {
     let world = World::new(1, 1).await;
     let host = &world.lab.hosts()[0];
     let apart = "systemctl stop etcd && mv /var/lib/etcd/member/wal /var/lib/etcd/log && sed -i '/^wal-dir:/d' /etc/etcd/etcd.conf \

@@ -141,6 +141,10 @@ impl Inventory for Known {
         Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot))
     }
     async fn fetch_snapshot(&self, _id: &SnapshotId, to: &Path) -> Result<(), String> {
+        // As in the console: every host asks for the same file, and another host may be reading it already.
+        if to.exists() {
+            return Ok(());
+        }
         let (_, from) = locked(&self.snapshot).clone().ok_or("no snapshot")?;
         tokio::fs::copy(from, to).await.map(drop).map_err(|error| error.to_string())
     }
@@ -424,10 +428,16 @@ impl World {
         steps.map(|step| step["key"].as_str().expect("a key").to_owned()).collect()
     }
 
-    /// Waits until this step has begun.
+    /// Waits until this step has begun. Fails at once if the operation pauses or ends before it.
     pub async fn begins(&self, id: &OperationId, key: &str) {
         let step = self.keys(id).await.iter().position(|known| known == key).expect("a step");
-        until(PATIENCE, "the step begins", async || self.state(id).await.1[step] != StepState::Waiting).await;
+        until(PATIENCE, "the step begins", async || {
+            let (state, steps, reason) = self.state(id).await;
+            let begun = steps[step] != StepState::Waiting;
+            assert!(begun || state.active(), "the operation is {state:?} before the step {key}: {reason} {steps:?}");
+            begun
+        })
+        .await;
     }
 
     /// etcdctl on the first host; fails unless it succeeds.

@@ -128,7 +128,7 @@ async fn a_reinstalled_host_is_a_hard_stop_until_its_new_key_is_trusted() {
 }
 
 #[tokio::test]
-async fn power_loss_breaks_the_command_and_the_host_comes_back() {
+async fn soak_power_loss_breaks_the_command_and_the_host_comes_back() {
     let (stage, host) = connected("ops").await;
     say(&host, Command::new(["true"])).await;
     let running = tokio::spawn({

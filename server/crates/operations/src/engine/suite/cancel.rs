@@ -1,6 +1,6 @@
 //! Cancels: at the end of a step, within one, and by a console that dies over it. Every kind's plan goes through all of them.
 
-use super::{Bench, Trouble, plans, undoable};
+use super::{Bench, Trouble, fault_plans, undoable};
 use crate::{
     effect::{Action, ClusterTarget, Condition, Effect},
     error::OperationError,
@@ -47,7 +47,7 @@ impl Bench {
 
 #[tokio::test]
 async fn a_cancel_during_each_step_stops_at_its_boundary() {
-    for plan in plans() {
+    for plan in fault_plans() {
         for step in 0..plan.steps.len() - 1 {
             let bench = Bench::new(plan.clone()).await;
             bench.cancel_during(Trouble::Pause(step)).await;
@@ -60,7 +60,7 @@ async fn a_cancel_during_each_step_stops_at_its_boundary() {
 
 #[tokio::test]
 async fn a_cancel_within_a_step_that_can_stop_rests_there_and_leaves_both_ways_open() {
-    for plan in plans() {
+    for plan in fault_plans() {
         for step in 0..plan.steps.len() {
             let bench = Bench::new(plan.clone()).await;
             bench.cancel_during(Trouble::Within(step)).await;
@@ -82,7 +82,7 @@ async fn a_cancel_within_a_step_that_can_stop_rests_there_and_leaves_both_ways_o
 
 #[tokio::test]
 async fn a_console_that_dies_while_it_stops_within_a_step_rests_there_once_it_is_back() {
-    for plan in plans() {
+    for plan in fault_plans() {
         for step in 0..plan.steps.len() {
             let bench = Bench::new(plan.clone()).await;
             bench.cancel_during(Trouble::DieWithin(step)).await;

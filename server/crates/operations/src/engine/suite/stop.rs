@@ -1,11 +1,11 @@
 //! A console that is stopped while a step runs: nothing is said of the step, and the next console does it again.
 
-use super::{Bench, Trouble, plans};
+use super::{Bench, Trouble, fault_plans};
 use quorate_domain::operation::OperationState;
 
 #[tokio::test]
 async fn a_stop_during_each_step_is_no_failure_and_the_next_console_goes_on() {
-    for plan in plans() {
+    for plan in fault_plans() {
         // Where a person is asked the engine rests, and comes to no later step by itself.
         let asks = plan.steps.iter().position(|step| step.waits.is_some());
         for step in 0..asks.unwrap_or(plan.steps.len()) {
