@@ -3,6 +3,12 @@ import { defineConfig } from "@playwright/test";
 
 const size = { desktop: { width: 1440, height: 900 }, phone: { width: 390, height: 844 } };
 
+/** Selects `only` tests: the `long` ones for `make soak`, the others for `make test`, and both when Playwright is started by hand. */
+function suite(long: RegExp, only = /./): { grep: RegExp; grepInvert?: RegExp } {
+  if (process.env.SUITE === "soak") return { grep: new RegExp(`(?=.*${long.source})(?=.*${only.source})`) };
+  return { grep: only, grepInvert: process.env.SUITE === "default" ? long : undefined };
+}
+
 export default defineConfig({
   testDir: "tests",
   outputDir: "../target/playwright/results",
@@ -10,8 +16,6 @@ export default defineConfig({
   // Each worker has three hosts of those that `make test` raises (one worker: the first three).
   workers: Number(process.env.WORKERS ?? 2),
   forbidOnly: Boolean(process.env.CI),
-  // As for the Rust tests with hosts: a second try, which the closing lines name.
-  retries: 1,
   // What hangs is ended; a machine that is busy is no failure.
   timeout: 300_000,
   expect: { timeout: 10_000 },
@@ -21,11 +25,12 @@ export default defineConfig({
     timezoneId: "UTC",
     // A button that cannot be pressed is named, and does not take the whole time of its journey.
     actionTimeout: 90_000,
-    // Recording costs a third of a core in every test.
-    trace: "on-first-retry",
+    // DOM snapshots show what happened. The film strip would cost a third of a core in every test.
+    trace: { mode: "retain-on-failure", screenshots: false },
     screenshot: "only-on-failure",
     launchOptions: {
-      executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+      // The same engine as `chromium` without the desktop browser around it, which costs a third more processor time.
+      executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium-headless-shell",
       args: [
         "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
         "--disable-component-update", "--disable-sync",
@@ -33,8 +38,8 @@ export default defineConfig({
     },
   },
   projects: [
-    { name: "desktop", use: { viewport: size.desktop } },
+    { name: "desktop", ...suite(/@soak(?!-phone)/), use: { viewport: size.desktop } },
     // What has to work on a phone carries the tag; the rest would only run twice.
-    { name: "phone", grep: /@phone/, use: { viewport: size.phone, hasTouch: true } },
+    { name: "phone", ...suite(/@soak/, /@phone/), use: { viewport: size.phone, hasTouch: true } },
   ],
 });

@@ -1,7 +1,7 @@
 // A cluster that somebody else installed comes under management: found by one endpoint, looked at, adopted, and nothing changed.
 import { onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
 
 test("a cluster is adopted from an endpoint, and what was and was not learned is said", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   // The password is asked for again; wrong input is refused.
@@ -44,7 +44,7 @@ test("a cluster is adopted from an endpoint, and what was and was not learned is
   await shotsWideAndNarrow(page, "adopt-plan");
   await page.getByRole("button", { name: "Adopt", exact: true }).click();
   await reauthenticate(page, server.logins.admin.password);
-  await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 60_000 });
+  await expectOutcome(page.getByText("Done and verified"), 60_000);
   await page.getByRole("link", { name: "To the cluster" }).click();
   await live(page);
   await expect(page.locator(".cluster-health")).toHaveText("Healthy: 3 of 3 voters, can lose 1", { timeout: 30_000 });

@@ -1,10 +1,11 @@
 // Journey: two persons. A colleague is invited, takes a second factor, is narrowed and denied; then a cluster gets the two-person rule,
 // one asks, the other reviews the same plan and approves, and both switch the rule off again.
+import { addUser, cli } from "../lib/console.mjs";
 import { expect, refusal, test } from "./fixtures";
 import { PASSWORD, enrol, invite, logInWith, onClusters, redeem, setClusterRole } from "./people";
-import { expectNoSidewaysScroll, hydrated, live, logIn, open, reauthenticate, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+import { expectNoSidewaysScroll, expectOutcome, hydrated, live, logIn, open, reauthenticate, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
 
-test("what can destroy is asked for by one and started by another", async ({ page, browser, console: server, cluster, expectedTrouble }) => {
+test("what can destroy is asked for by one and started by another @soak", async ({ page, browser, console: server, cluster, expectedTrouble }) => {
   expectedTrouble.push(...refusal(403, "/rpc/"));
   const name = `second-${Date.now() % 1e6}`;
   const admin = server.logins.admin;
@@ -78,7 +79,7 @@ test("what can destroy is asked for by one and started by another", async ({ pag
   await expect(theirs).toHaveURL(/\/operations\/op-/, { timeout: 60_000 });
   await expect(theirs.getByText(new RegExp(`approved by ${name}`))).toBeVisible();
   await expect(page.getByText(`Approved by ${name}`)).toBeVisible();
-  await expect(theirs.getByText("Done and verified")).toBeVisible({ timeout: 120_000 });
+  await expectOutcome(theirs.getByText("Done and verified"), 120_000);
   await shotsWideAndNarrow(theirs, "operation-approved");
 
   // The other one says no, and why; asked again, both switch it off.
@@ -105,6 +106,29 @@ test("what can destroy is asked for by one and started by another", async ({ pag
   await open(page, `/clusters/${cluster.id}`);
   await expect(page.getByText(/switched the two-person rule off: the day is over/)).toBeVisible();
   await theirs.context().close();
+});
+
+test("a second admin reviews the plan of a request and rejects it", async ({ page, console: server, cluster }) => {
+  const reviewer = { name: `reviewer-${Date.now() % 1e6}`, password: PASSWORD };
+  addUser(server.dataDir, reviewer.name, "admin", reviewer.password);
+  await server.api.call("PUT", `/clusters/${cluster.id}/two-person-rule`, { on: true, reason: "production" });
+  try {
+    const kind = "rolling_restart";
+    const { params, digest, confirm } = await server.api.post("/plans", { kind, params: { cluster: cluster.id } });
+    const { request } = await server.api.post("/operations", { kind, params, digest, confirm, reason: "new kernel" });
+    await logIn(page, reviewer);
+    await open(page, `/approvals/${request}`);
+    await expect(page.getByText("new kernel")).toBeVisible();
+    await expect(page.getByText("The plan is still the same as when this was asked for.")).toBeVisible({ timeout: 60_000 });
+    await shotsWideAndNarrow(page, "approval-review");
+    await page.getByRole("button", { name: "Reject…" }).click();
+    const reject = page.getByRole("dialog", { name: "Reject this?" });
+    await reject.getByLabel("Reason").fill("not today");
+    await reject.getByRole("button", { name: "Reject" }).click();
+    await expect(page.getByText(`Rejected by ${reviewer.name}`)).toBeVisible();
+  } finally {
+    cli(["cluster", "two-person-rule-off", cluster.name, "--reason", "the test is over", "--data-dir", server.dataDir]);
+  }
 });
 
 test("what was decided is listed on a phone @phone", async ({ page, console: server }) => {

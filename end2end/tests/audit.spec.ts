@@ -52,7 +52,7 @@ test("logins, refusals and changes appear, and can be filtered @phone", async ({
   await expect(page.getByLabel("Text")).toHaveValue("");
 });
 
-test("a row that was changed behind the console's back is named", async ({ page, freshConsole }) => {
+test("a row that was changed behind the console's back is named @soak", async ({ page, freshConsole }) => {
   const login = { name: "anna", password: newPassword() };
   addUser(freshConsole.dataDir, login.name, "admin", login.password);
   // Each leaves a row.

@@ -105,7 +105,7 @@ test("a snapshot is taken, downloaded whole, protected, brought back as a file, 
   }
 });
 
-test("a schedule says when it runs next, takes snapshots by itself, and can be dropped", async ({ page, console: server, cluster, expectedTrouble }) => {
+test("a schedule says when it runs next, takes snapshots by itself, and can be dropped @soak", async ({ page, console: server, cluster, expectedTrouble }) => {
   test.setTimeout(180_000);
   await logIn(page, server.logins.admin);
   await open(page, `/clusters/${cluster.id}/backups`);

@@ -1,7 +1,7 @@
 // The files on the members' hosts: as expected, drifted, repaired.
 import { onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
 
 test("drift of one member is shown as a difference and repaired", async ({ page, console: server, cluster, expectedTrouble }) => {
   // The password is asked for again.
@@ -24,7 +24,7 @@ test("drift of one member is shown as a difference and repaired", async ({ page,
   await expect(page.getByRole("heading", { level: 2, name: "demo: repair configuration" })).toBeVisible({ timeout: 30_000 });
   await page.getByRole("button", { name: "Repair", exact: true }).click();
   await reauthenticate(page, server.logins.admin.password);
-  await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 60_000 });
+  await expectOutcome(page.getByText("Done and verified"), 60_000);
   await open(page, `/clusters/${cluster.id}/config`);
   await expect(page.getByText("as expected", { exact: true }).first()).toBeVisible({ timeout: 30_000 });
   for (const host of cluster.hosts) await expect(of(host.name).getByRole("heading")).toContainText("as expected");

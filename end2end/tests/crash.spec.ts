@@ -1,9 +1,9 @@
 // Journey: the console is killed in the middle of an install that somebody watches; the page finds it again and the install ends well.
 import { expect, test } from "./fixtures";
 import { installParams } from "../lib/console.mjs";
-import { expectSameDocument, live, logIn, markDocument, open } from "./steps";
+import { expectOutcome, expectSameDocument, live, logIn, markDocument, open } from "./steps";
 
-test("an install survives the console's death, on the hosts and on the page", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("an install survives the console's death, on the hosts and on the page @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(/ERR_CONNECTION_REFUSED|ERR_INCOMPLETE_CHUNKED_ENCODING|ERR_CONNECTION_RESET|ERR_EMPTY_RESPONSE/);
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await logIn(page, server.logins.operator);
@@ -19,7 +19,7 @@ test("an install survives the console's death, on the hosts and on the page", as
   expect((await states.allInnerTexts()).some((state) => state.trim() !== "done"), "it was in the middle").toBe(true);
   await server.start();
   await live(page);
-  await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 90_000 });
+  await expectOutcome(page.getByText("Done and verified"), 90_000);
   await expect(states).toHaveText(new Array(await states.count()).fill("done"));
   await expectSameDocument(page);
   await page.getByRole("link", { name: "To the cluster" }).click();
@@ -29,7 +29,7 @@ test("an install survives the console's death, on the hosts and on the page", as
   expect(new Set(starts).size, "one step at least was begun").toBe(await server.api.get(`/operations/${id}`).then((detail) => detail.summary.steps_total));
 });
 
-test("an install goes on when the browser is closed, and a new one shows all of it", async ({ page, context, console: server, wipedHosts }) => {
+test("an install goes on when the browser is closed, and a new one shows all of it @soak", async ({ page, context, console: server, wipedHosts }) => {
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await logIn(page, server.logins.operator);
   const watching = await context.newPage();
@@ -39,7 +39,7 @@ test("an install goes on when the browser is closed, and a new one shows all of 
   await watching.close();
   await server.api.healthy("closed", 3, 120);
   await open(page, `/operations/${id}`);
-  await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 60_000 });
+  await expectOutcome(page.getByText("Done and verified"), 60_000);
   const states = page.locator(".step-state");
   await expect(states).toHaveText(new Array(await states.count()).fill("done"));
   // What was printed while nobody watched is there, too.

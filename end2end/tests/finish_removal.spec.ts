@@ -1,7 +1,7 @@
 // A member whose host is dead leaves; what is left to be done there is shown, and done by the console when the host is back.
 import { labAsync, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
 
 test("what a removal leaves on a dead host is shown, and gone once the host is back", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   // The password is asked for again.
@@ -25,7 +25,7 @@ test("what a removal leaves on a dead host is shown, and gone once the host is b
     await page.getByLabel("Name", { exact: true }).fill("demo");
     await page.getByRole("button", { name: "Remove", exact: true }).click();
     await reauthenticate(page, server.logins.admin.password);
-    await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 120_000 });
+    await expectOutcome(page.getByText("Done and verified"), 120_000);
     await page.getByRole("link", { name: "To the cluster" }).click();
     await expect(note).toBeVisible();
     await shotsWideAndNarrow(page, "open-task");

@@ -84,7 +84,7 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
   await expect(page.getByText(/Under maintenance by/)).toHaveCount(0);
 });
 
-test("the last hour is drawn and said in words", async ({ page, console: server, cluster }) => {
+test("the last hour is drawn and said in words @soak", async ({ page, console: server, cluster }) => {
   await logIn(page, server.logins.viewer);
   await open(page, `/clusters/${cluster.id}`);
   await live(page);

@@ -148,7 +148,7 @@ test("facts come by themselves after a host was trusted", async ({ page, console
   await expect(page.getByRole("row", { name: new RegExp(one.name) })).toContainText("Debian");
 });
 
-test("a sudo password: wrong, refused, right", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("a sudo password: wrong, refused, right @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(...refusal(502, "/rpc/check_host"), ...refusal(503, "/rpc/check_host"), ...refusal(422, "/rpc/check_host"));
   const [one, two] = wipedHosts;
   await logIn(page, server.logins.admin);
@@ -188,7 +188,7 @@ test("a sudo password: wrong, refused, right", async ({ page, console: server, w
   await expect(page.getByText(/sudo (does not let guest become root|asks guest for a password)/).first()).toBeVisible();
 });
 
-test("a closed port and a changed key stop everything for that host, in words", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("a closed port and a changed key stop everything for that host, in words @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(...refusal(502, "/rpc/"), ...refusal(503, "/rpc/"));
   const [one, two] = wipedHosts;
   await logIn(page, server.logins.admin);
@@ -225,7 +225,7 @@ test("a closed port and a changed key stop everything for that host, in words", 
   await expect(page.getByText("Facts are fresh")).toBeVisible();
 });
 
-test("known_hosts lines and an authority spare the comparing", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("known_hosts lines and an authority spare the comparing @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/rpc/add_hosts"), ...refusal(422, "/rpc/paste_known_hosts"));
   const [one, two] = wipedHosts;
   await logIn(page, server.logins.admin);

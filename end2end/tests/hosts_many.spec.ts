@@ -21,7 +21,7 @@ function knownHosts(hosts: LabHost[]) {
 const rows = (page: Page) => page.getByRole("table", { name: "Hosts" }).locator("tbody tr:not(.table-group)");
 const filter = (page: Page) => page.getByRole("searchbox", { name: "Filter hosts" });
 
-test("many hosts are added, trusted, looked at, found, grouped and labelled", async ({ page, console: server, wipedHosts }) => {
+test("many hosts are added, trusted, looked at, found, grouped and labelled @soak", async ({ page, console: server, wipedHosts }) => {
   for (const host of wipedHosts) lab(["ports", host.number, PORTS]);
   authorize(wipedHosts.map((host) => host.number), (await server.api.get("/ssh-key")).public_key);
   onHost(wipedHosts[2].number, "printf '#!/bin/sh\\necho Enforcing\\n' >/usr/local/bin/getenforce && chmod +x /usr/local/bin/getenforce");
@@ -101,7 +101,7 @@ test("many hosts are added, trusted, looked at, found, grouped and labelled", as
   await shotsWideAndNarrow(page, "install-filtered");
 });
 
-test("a host tells what happened to it, live", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("a host tells what happened to it, live @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(/answer: 422 .*set_host_labels/, /console: .*422.*set_host_labels/);
   const [host] = await server.api.addLabHosts([wipedHosts[0].number]);
   await logIn(page, server.logins.admin);

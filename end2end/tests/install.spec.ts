@@ -52,7 +52,7 @@ test("what cannot be is said at its field, before anything is asked of a host", 
   await shotsWideAndNarrow(page, "install-wrong");
 });
 
-test("the hosts' package managers are a source too", async ({ page, console: server, wipedHosts }) => {
+test("the hosts' package managers are a source too @soak", async ({ page, console: server, wipedHosts }) => {
   for (const host of wipedHosts) onHost(host.number, "apt-get update");
   await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await logIn(page, server.logins.admin);

@@ -1,6 +1,6 @@
 // Journeys without a mouse: skip link, order of focus, palette, dialogs, tables.
 import { expect, refusal, test } from "./fixtures";
-import { expectAccessible, logIn, open } from "./steps";
+import { expectAccessible, expectOutcome, logIn, open } from "./steps";
 import type { Page } from "@playwright/test";
 
 /** Presses Tab once for each name and expects the focus to be on it. */
@@ -133,7 +133,7 @@ test("an operation is found, reviewed, run and left without a mouse, and nothing
   await page.keyboard.type(server.logins.admin.password);
   await page.keyboard.press("Enter");
   await expect(page).toHaveURL(/\/operations\/op-/);
-  await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 120_000 });
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
   expect(await page.evaluate(moving)).toBe(0);
   await tabTo(page, /^To the cluster$/);
   await page.keyboard.press("Enter");

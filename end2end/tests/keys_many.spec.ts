@@ -4,7 +4,7 @@ import { readFile } from "node:fs/promises";
 import type { Page } from "@playwright/test";
 import { startEtcd } from "../lib/etcd.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { expectAccessible, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+import { expectAccessible, expectOutcome, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
 
 const COUNT = 250;
 const name = (n: number) => `/many/${String(n).padStart(3, "0")}`;
@@ -23,7 +23,7 @@ async function run(page: Page, start: string, password: string) {
   await button.click();
   const done = page.locator(".note-title", { hasText: /^Done/ });
   await reauthenticateIfAsked(page, done, password);
-  await expect(done).toBeVisible({ timeout: 30_000 });
+  await expectOutcome(done, 30_000);
 }
 
 test("many keys are imported, exported, deleted, copied and compared", async ({ page, console: server, expectedTrouble }) => {

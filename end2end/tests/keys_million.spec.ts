@@ -57,7 +57,7 @@ async function expectRows(page: Page, wanted: (index: number) => Partial<Row>) {
 /** As a drag of the scroll bar does. */
 const dragTo = (page: Page, share: number) => tree(page).evaluate((list, share) => { list.scrollTop = list.scrollHeight * share; }, share);
 
-test("a million keys are indexed, scrolled through, searched and linked to", async ({ page, console: server }) => {
+test("a million keys are indexed, scrolled through, searched and linked to @soak", async ({ page, console: server }) => {
   // Built with the Rust tests; by itself it would compile its dependencies once more, on the clock of this journey.
   const seed = examples("dev");
   const etcd = await startEtcd({ flags: ["--unsafe-no-fsync"] });

@@ -1,7 +1,7 @@
 // Journeys: logging in and out, being refused and slowed down, pages without a login.
 import { expect, refusal, test } from "./fixtures";
 import { Api, addUser, createToken, newPassword } from "../lib/console.mjs";
-import { PASSWORD, totp } from "./people";
+import { PASSWORD, logInWith, onClusters, totp } from "./people";
 import { expectNoSidewaysScroll, fillLogin, hydrated, live, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 
 test("a wrong password and an unknown user get the same answer @phone", async ({ page, console: server, expectedTrouble }) => {
@@ -86,10 +86,18 @@ test("a login, an invitation, and a second factor that the console asks of every
   await theirs.getByRole("button", { name: "Set the password and log in" }).click();
   await expect(theirs.getByRole("heading", { name: "Set up a second factor" })).toBeVisible();
   await shotsWideAndNarrow(theirs, "login-enrol");
-  await theirs.getByLabel("Code").fill(totp(await theirs.locator(".copy-box code").innerText()));
+  const key = await theirs.locator(".copy-box code").innerText();
+  await theirs.getByLabel("Code").fill(totp(key));
   await theirs.getByRole("button", { name: "Confirm" }).click();
   await theirs.getByRole("button", { name: "I have kept them" }).click();
   await expect(theirs.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
+
+  await theirs.context().clearCookies();
+  await logInWith(theirs, "anna", totp(key, -5));
+  await expect(theirs.getByText("This code is not right")).toBeVisible();
+  await shotsWideAndNarrow(theirs, "login-code");
+  await logInWith(theirs, "anna", totp(key, 1));
+  await onClusters(theirs);
   await theirs.context().close();
 });
 

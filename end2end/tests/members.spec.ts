@@ -2,7 +2,7 @@
 import type { Page } from "@playwright/test";
 import { MIRROR, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { live, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, live, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 
 const members = (page: Page) => page.getByRole("region", { name: "Members", exact: true });
 const health = (page: Page) => page.locator(".cluster-health");
@@ -23,12 +23,12 @@ async function runAndReturn(page: Page, button: string, password?: string) {
   await page.getByRole("button", { name: button, exact: true }).click();
   if (password) await reauthenticate(page, password);
   await expect(page).toHaveURL(/\/operations\/op-/);
-  await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 120_000 });
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
   await page.getByRole("link", { name: "To the cluster" }).click();
   await live(page);
 }
 
-test("a member is added, gets the lead, is removed, and its host replaces a dead one", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("a member is added, gets the lead, is removed, and its host replaces a dead one @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   test.setTimeout(300_000);
   // The password is asked for again.
   expectedTrouble.push(...refusal(403, "/rpc/start"));
@@ -103,7 +103,7 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   await expect(health(page)).toHaveText("Healthy: 1 of 1 voters, can lose 0");
 });
 
-test("who of Patroni uses the cluster is in sight, and what a gap means to it in the plan", async ({ page, console: server, cluster }) => {
+test("who of Patroni uses the cluster is in sight, and what a gap means to it in the plan @soak", async ({ page, console: server, cluster }) => {
   const first = cluster.hosts[0].number;
   const put = (key: string, value: string) => onHost(first, `etcdctl put /service/${key} '${value}'`);
   put("pg-main/config", JSON.stringify({ ttl: 20, loop_wait: 1, retry_timeout: 2, failsafe_mode: false }));

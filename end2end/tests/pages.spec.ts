@@ -46,18 +46,18 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/settings/tokens": ["/settings/tokens", "Settings"],
     "/settings/backups": ["/settings/backups", "Settings"],
     "/settings/ssh-key": ["/settings/ssh-key", "Settings"],
+    "/settings/ssh-key/rotate": ["/settings/ssh-key/rotate", /SSH key/],
   } satisfies Record<string, [string, string | RegExp]>;
 };
 
 /** Routes that need more than that: the journey that goes there, and the picture that it takes in both widths. */
 const ELSEWHERE: Record<string, [string, string]> = {
-  "/approvals/:id": ["approval.spec.ts", "approval"],
+  "/approvals/:id": ["approval.spec.ts", "approval-review"],
   "/hosts/:id/change/:kind/:member": ["finish_removal.spec.ts", "finish-removal"],
   "/snapshots/:id/keys": ["snapshots.spec.ts", "snapshot-keys"],
   "/snapshots/:id/compare": ["snapshots.spec.ts", "snapshot-compare"],
-  "/settings/ssh-key/rotate": ["rotate_ssh_key.spec.ts", "rotate-ssh-key"],
   "/login": ["login.spec.ts", "login"],
-  "/login/code": ["team.spec.ts", "login-code"],
+  "/login/code": ["login.spec.ts", "login-code"],
   "/login/enrol": ["login.spec.ts", "login-enrol"],
   "/login/again": ["oidc.spec.ts", "you-again"],
   "/setup": ["setup.spec.ts", "setup"],
@@ -70,11 +70,13 @@ test("no page of the console is left out here", async () => {
   const none = { id: "", name: "", operation: "", hosts: [{ id: "", name: "", number: 0 }] };
   expect([...Object.keys(routes(none, "", "")), ...Object.keys(ELSEWHERE)].sort()).toEqual([...all].sort());
   for (const [file, picture] of Object.values(ELSEWHERE)) {
-    expect(readFileSync(`${TOP}end2end/tests/${file}`, "utf8"), file).toMatch(new RegExp(`shotsWideAndNarrow\\(\\w+, "${picture}"`));
+    const tests = readFileSync(`${TOP}end2end/tests/${file}`, "utf8").split("\ntest(");
+    expect(tests.filter((text) => !text.includes("@soak")).join(), `${file}, without its soak tests`).toMatch(new RegExp(`shotsWideAndNarrow\\(\\w+, "${picture}"`));
   }
 });
 
-test("all pages, with a cluster @phone", async ({ page, console: server, cluster, expectedTrouble }) => {
+// Every page at both widths is twice as long, so `make test` takes the wide one.
+test("all pages, with a cluster @phone @soak-phone", async ({ page, console: server, cluster, expectedTrouble }) => {
   // Some forty pages, each in two schemes.
   test.setTimeout(900_000);
   // A cluster that has its quorum needs no rescue, and the page says so.

@@ -3,9 +3,9 @@
 import { until } from "../lib/console.mjs";
 import { labAsync, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow } from "./steps";
 
-test("a cluster that lost two of three hosts is rescued from the third", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("a cluster that lost two of three hosts is rescued from the third @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   test.setTimeout(600_000);
   expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(403, "/rpc/steer"), ...refusal(422, "/rpc/plan"));
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
@@ -56,10 +56,10 @@ test("a cluster that lost two of three hosts is rescued from the third", async (
     await page.getByLabel("Name", { exact: true }).fill("demo");
     await page.getByRole("button", { name: "Rescue", exact: true }).click();
     await reauthenticate(page, server.logins.admin.password);
-    await expect(page.getByText("It waits for a person")).toBeVisible({ timeout: 240_000 });
+    await expectOutcome(page.getByText("It waits for a person"), 240_000);
     await page.getByRole("button", { name: "Open to clients" }).click();
     await page.getByRole("dialog").getByRole("button", { name: "Open to clients" }).click();
-    await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 120_000 });
+    await expectOutcome(page.getByText("Done and verified"), 120_000);
     expect(onHost(survivor.number, "etcdctl get --print-value-only /survives/a")).toContain("there");
     await page.getByRole("link", { name: "To the cluster" }).click();
     await live(page);

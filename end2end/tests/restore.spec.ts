@@ -1,9 +1,9 @@
 // Restores from the browser: in place, with a way back until clients are let in; and into a new cluster on other hosts.
 import { MIRROR, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { live, logIn, open, reauthenticate, shotsWideAndNarrow, takeSnapshot } from "./steps";
+import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow, takeSnapshot } from "./steps";
 
-test("deleted keys come back by a restore in place, which waits for a person before clients are let in", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("deleted keys come back by a restore in place, which waits for a person before clients are let in @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   test.setTimeout(420_000);
   // The password is asked for again.
   expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(403, "/rpc/steer"));
@@ -41,13 +41,13 @@ test("deleted keys come back by a restore in place, which waits for a person bef
     await page.getByLabel("Name", { exact: true }).fill("demo");
     await page.getByRole("button", { name: "Restore", exact: true }).click();
     if (password) await reauthenticate(page, password);
-    await expect(page.getByText("It waits for a person")).toBeVisible({ timeout: 180_000 });
+    await expectOutcome(page.getByText("It waits for a person"), 180_000);
   };
   await begin(server.logins.admin.password);
   await shotsWideAndNarrow(page, "restore-waits");
   await page.getByRole("button", { name: "Undo everything" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Undo everything" }).click();
-  await expect(page.getByRole("main").getByRole("status").getByText("Undone", { exact: true })).toBeVisible({ timeout: 120_000 });
+  await expectOutcome(page.getByRole("main").getByRole("status").getByText("Undone", { exact: true }), 120_000);
   await server.api.healthy("demo", 3, 60);
   expect(etcdctl("get --prefix --keys-only /precious/").trim()).toBe("");
 
@@ -55,7 +55,7 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await begin();
   await page.getByRole("button", { name: "Open to clients" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Open to clients" }).click();
-  await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 120_000 });
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
   await server.api.healthy("demo", 3, 60);
   expect(etcdctl("get --print-value-only /precious/a")).toContain("there");
 
@@ -65,7 +65,7 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await expect(page.getByText(/^Everything written since the restore is lost: [1-9]\d* revisions?\.$/)).toBeVisible({ timeout: 60_000 });
 });
 
-test("a snapshot becomes a new cluster beside the one it is of", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(422, "/rpc/plan"));
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await server.api.install("demo", hosts.slice(0, 1));
@@ -89,7 +89,7 @@ test("a snapshot becomes a new cluster beside the one it is of", async ({ page, 
   await expect(page.getByRole("heading", { level: 2, name: `Restore ${snapshot.name} into the new cluster demo-restored` })).toBeVisible({ timeout: 60_000 });
   await page.getByRole("button", { name: "Restore", exact: true }).click();
   await reauthenticate(page, server.logins.admin.password);
-  await expect(page.getByText("Done and verified")).toBeVisible({ timeout: 180_000 });
+  await expectOutcome(page.getByText("Done and verified"), 180_000);
   await server.api.healthy("demo-restored", 1, 60);
   expect(onHost(wipedHosts[1].number, "etcdctl get --print-value-only /moved/a")).toContain("there");
   await server.api.healthy("demo", 1);

@@ -1,9 +1,9 @@
 // The console's SSH key is changed for another one on every host, and what was left behind is finished.
 import { labAsync, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { logIn, open, reauthenticate, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, logIn, open, reauthenticate, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
 
-test("another SSH key takes the place of the old one, and a host that was off gets it later", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("another SSH key takes the place of the old one, and a host that was off gets it later @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   // The password is asked for again.
   expectedTrouble.push(...refusal(403, "/rpc/start"));
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
@@ -21,7 +21,7 @@ test("another SSH key takes the place of the old one, and a host that was off ge
     await shotsWideAndNarrow(page, "rotate-ssh-key");
     await page.getByRole("button", { name: "Rotate", exact: true }).click();
     await reauthenticate(page, server.logins.admin.password);
-    await expect(page.getByText("Each step's output says how each host took it.")).toBeVisible({ timeout: 120_000 });
+    await expectOutcome(page.getByText("Each step's output says how each host took it."), 120_000);
     await expect(page.getByText(`${off.name} still has the console's key of before`, { exact: true })).toBeVisible();
     for (const host of wipedHosts.slice(0, 2)) expect(known(host, old), host.name).toBe(0);
     await shotsWideAndNarrow(page, "rotate-ssh-key-done");
@@ -38,7 +38,7 @@ test("another SSH key takes the place of the old one, and a host that was off ge
   await finish.click();
   await page.getByRole("button", { name: "Finish", exact: true }).click({ timeout: 60_000 });
   await reauthenticateIfAsked(page, page.getByText("Each step's output says"), server.logins.admin.password);
-  await expect(page.getByText("Each step's output says how each host took it.")).toBeVisible({ timeout: 120_000 });
+  await expectOutcome(page.getByText("Each step's output says how each host took it."), 120_000);
   await page.getByRole("link", { name: "To the SSH keys" }).click();
   await expect(page.getByRole("heading", { name: "Other SSH keys" })).toBeVisible();
   await expect(finish).toHaveCount(0);

@@ -2,7 +2,7 @@
 import type { Page } from "@playwright/test";
 import { onHost } from "../lib/lab.mjs";
 import { expect, test, type Cluster, type TestConsole } from "./fixtures";
-import { expectNoSidewaysScroll, live, logIn, open, shotsWideAndNarrow, takeSnapshot } from "./steps";
+import { expectNoSidewaysScroll, expectOutcome, live, logIn, open, shotsWideAndNarrow, takeSnapshot } from "./steps";
 
 const etcdctl = (cluster: Cluster, quoted: string) => onHost(cluster.hosts[0].number, `etcdctl ${quoted}`);
 const tree = (page: Page) => page.getByRole("tree", { name: "Keys" });
@@ -91,7 +91,7 @@ test("keys of a snapshot are browsed, and one that was deleted comes back by an 
     await expect(page.getByRole("heading", { level: 1, name: "Import keys" })).toBeVisible();
     await page.getByRole("button", { name: "Review the plan" }).click();
     await page.getByRole("button", { name: "Import", exact: true }).click({ timeout: 60_000 });
-    await expect(page.locator(".note-title", { hasText: /^Done/ })).toBeVisible({ timeout: 60_000 });
+    await expectOutcome(page.locator(".note-title", { hasText: /^Done/ }), 60_000);
     expect(etcdctl(cluster, "get --print-value-only /back/kept")).toContain("as it was");
   } finally {
     await closeAll(server);

@@ -1,11 +1,13 @@
 // Steps that journeys share: logging in, pictures, what holds for every page.
-import AxeBuilder from "@axe-core/playwright";
 import { expect, type Locator, type Page } from "@playwright/test";
-import { mkdirSync } from "node:fs";
-import { until } from "../lib/console.mjs";
+import type Axe from "axe-core";
+import { readFileSync } from "node:fs";
+import { TOP, until } from "../lib/console.mjs";
 import type { Login } from "./fixtures";
 
 const SHOTS = "../target/playwright/shots";
+const AXE = readFileSync(`${TOP}end2end/node_modules/axe-core/axe.min.js`, "utf8");
+declare const axe: typeof Axe;
 
 /** Fails on any axe violation of the page as it is now; the page fixture asks it once more at the end of each test. */
 export async function expectAccessible(page: Page) {
@@ -13,9 +15,11 @@ export async function expectAccessible(page: Page) {
   await page.evaluate(() => Promise.all(document.getAnimations()
     .filter((animation) => animation.effect?.getComputedTiming().endTime !== Infinity)
     .map((animation) => animation.finished.catch(() => undefined))));
-  // Every rule runs. Left out are the description of each element that passes, and the second tab that only pages with frames need.
-  const axe = new AxeBuilder({ page }).setLegacyMode().options({ resultTypes: ["violations"] });
-  const { violations } = await axe.withTags(["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]).analyze();
+  // Loading axe costs as much as running it, so each document gets it once.
+  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${AXE};undefined`);
+  const tags = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
+  const violations = await page.evaluate(async (tags) =>
+    (await axe.run({ runOnly: { type: "tag", values: tags }, resultTypes: ["violations"] })).violations, tags);
   const named = violations.map((v) => `${v.id}: ${v.help}\n  ${v.nodes.map((node) => node.target.join(" ")).join("\n  ")}`);
   expect(named, `axe on ${page.url()}`).toEqual([]);
 }
@@ -51,6 +55,13 @@ export async function live(page: Page) {
   await expect(page.locator(".link-live")).toBeAttached();
 }
 
+/** Waits on an operation's page for `outcome`. Fails at once, with the reason on the page, if the operation pauses or ends otherwise. */
+export async function expectOutcome(outcome: Locator, timeout: number) {
+  const stopped = outcome.page().locator("[aria-live=polite]").locator("> .note.tone-bad, > .note:has(.note-title:text-matches('^Done'))");
+  await expect(outcome.or(stopped).first()).toBeVisible({ timeout });
+  expect(await outcome.isVisible(), `the operation's page says: ${await stopped.allInnerTexts()}`).toBe(true);
+}
+
 /** Marks the document; `expectSameDocument` fails when it was loaded again since. */
 export async function markDocument(page: Page) {
   await page.evaluate(() => Object.assign(window, { journeyMark: true }));
@@ -73,14 +84,13 @@ export async function reauthenticateIfAsked(page: Page, next: Locator, password:
   if (await dialog.isVisible()) await reauthenticate(page, password);
 }
 
-/** Pictures for a person to look at: light and dark, in target/playwright/shots/NAME-WIDTH-SCHEME.png. Checks both schemes with axe. */
+/** Checks the light and the dark scheme with axe. With SHOTS=1, saves target/playwright/shots/NAME-WIDTH-SCHEME.png for review. */
 export async function shots(page: Page, name: string, mask: Locator[] = []) {
-  mkdirSync(SHOTS, { recursive: true });
   await page.evaluate(() => window.scrollTo(0, 0));
   for (const colorScheme of ["light", "dark"] as const) {
     await page.emulateMedia({ colorScheme });
     await expectAccessible(page);
-    await page.screenshot({ path: `${SHOTS}/${name}-${page.viewportSize()!.width}-${colorScheme}.png`, fullPage: true, mask });
+    if (process.env.SHOTS) await page.screenshot({ path: `${SHOTS}/${name}-${page.viewportSize()!.width}-${colorScheme}.png`, fullPage: true, mask });
   }
   await page.emulateMedia({ colorScheme: null });
 }

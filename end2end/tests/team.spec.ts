@@ -3,7 +3,7 @@ import { expect, refusal, test } from "./fixtures";
 import { PASSWORD, beginEnrolment, confirmEnrolment, invite, logInWith, onClusters, redeem, secondFactor, setClusterRole, totp } from "./people";
 import { expectNoSidewaysScroll, hydrated, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 
-test("a colleague is invited, takes a second factor, and is narrowed and widened on one cluster", async ({ page, browser, console: server, cluster, expectedTrouble }) => {
+test("a colleague is invited, takes a second factor, and is narrowed and widened on one cluster @soak", async ({ page, browser, console: server, cluster, expectedTrouble }) => {
   // Each code is good once, and the next one comes after half a minute.
   test.slow();
   // Taking a factor away asks for the password first.

@@ -9,7 +9,7 @@ async function told(url: string, token: string, path: string) {
   return { status: response.status, title: body.title as string, body };
 }
 
-test("a service user gets a token for one cluster, and it is refused elsewhere, after its end, and once revoked", async ({ page, console: server, cluster, expectedTrouble }) => {
+test("a service user gets a token for one cluster, and it is refused elsewhere, after its end, and once revoked @soak", async ({ page, console: server, cluster, expectedTrouble }) => {
   // Bad input is told at its field.
   expectedTrouble.push(...refusal(422, "/rpc/"), ...refusal(403, "/rpc/create_token"));
   const name = `bot-${Date.now() % 1e6}`;
