@@ -6,11 +6,13 @@ MAKEFLAGS += --no-print-directory
 # Where `make run` keeps its data, and where it listens.
 DATA ?= data
 LISTEN ?= 127.0.0.1:3000
+# Runs only the tests whose name contains this text.
+export FILTER
 # How many hosts `make lab-up` raises.
 HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 
-.PHONY: help run demo demo-down test test-unit soak bench build lint audit lab-up lab-down clean
+.PHONY: help run demo demo-down test check test-unit soak bench build lint audit lab-up lab-down clean
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -25,13 +27,16 @@ demo-down: ## remove the demo's hosts and data
 	end2end/demo/demo.sh down
 
 test: ## lint, build, all tests: real etcd, real SSH, real browser
-	exec end2end/setup/test.sh
+	exec end2end/setup/test.sh test "$$FILTER"
+
+check: ## for everyday work: format, clippy and the tests that need no hosts
+	exec end2end/setup/test.sh check "$$FILTER"
 
 test-unit: ## the tests that need no hosts and no root
-	exec end2end/setup/test.sh unit
+	exec end2end/setup/test.sh test-unit "$$FILTER"
 
-soak: ## the long tests
-	exec end2end/setup/test.sh soak
+soak: ## the long tests; FILTER=restore runs one area
+	exec end2end/setup/test.sh soak "$$FILTER"
 
 bench: ## all benchmarks, or one with BENCH=name; results also in target/bench
 	exec end2end/bench/bench.sh $(BENCH)
@@ -39,7 +44,7 @@ bench: ## all benchmarks, or one with BENCH=name; results also in target/bench
 build: ## the browser half, the site folder and the quorate binary (BUILD=release: the optimised one)
 	end2end/setup/build.sh $(BUILD)
 
-lint: ## formatting and clippy for server and browser half
+lint: ## formatting, shellcheck, ESLint, tsc and clippy, without building
 	end2end/setup/lint.sh
 
 audit: ## licences, sources, bans and (where reachable) advisories of all dependencies

@@ -6,6 +6,8 @@ set -euo pipefail
 OWNER="the demo of $TOP"
 DATA=$TOP/target/demo
 
+step() { printf '== [%d/4] %s (%d:%02d elapsed)\n' "$1" "$2" $((SECONDS / 60)) $((SECONDS % 60)); }
+
 take_down() {
   [[ $("$LAB_SH" owner) != "$OWNER" ]] || lab "$OWNER" down
   rm -rf "$DATA"
@@ -20,9 +22,18 @@ case $1 in
     need_root "make demo" "'make run' starts a console without hosts."
     only_one "demo"
     lab_is_free_for "$OWNER"
+    step 1 "Installing system packages"
     end2end/setup/packages.sh build lab node
-    end2end/setup/build.sh
+    step 2 "Building the console and the host image (about 10 minutes on two cores the first time)"
+    # The build has long stretches on one core, which leave room for the image.
+    lab "$OWNER" setup &
+    image=$!
+    # Incremental state and debug information only help somebody who edits the code, and slow down the first build.
+    CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false} end2end/setup/build.sh
+    wait "$image"
+    step 3 "Starting five hosts"
     lab_up "$OWNER" 5
+    step 4 "Starting the console and installing the cluster"
     if [[ $1 = check ]]; then
       trap take_down EXIT
       node end2end/demo/demo.mjs "$DATA" --check

@@ -8,28 +8,37 @@ case ${1:-} in
   bench) optimised=(--release --examples) ;;
   *) optimised=() ;;
 esac
-frontend=(build -p quorate-frontend --target wasm32-unknown-unknown --profile wasm-release)
-bundle=()
+if [[ ${#optimised[@]} -gt 0 ]]; then
+  profile=wasm-release bundle=() features=()
+else
+  profile=wasm-dev bundle=(--quick) features=(--no-default-features)
+fi
+frontend=(build -p quorate-frontend --target wasm32-unknown-unknown --profile "$profile")
+folder=target
 
 end2end/setup/packages.sh build
 wasm=$(end2end/setup/toolchain.sh)
+[[ ${1:-} != tests ]] || lint_while_compiling
 if [[ ${#optimised[@]} -gt 0 ]] && end2end/setup/toolchain.sh source "$wasm"; then
   # A tenth smaller: a standard library of its own in which a panic stops at once, without the code that would word it. The ordinary
   # build keeps the words, for whoever develops. Two sets of flags mean two target folders, or each build would undo the other's.
+  folder=target/small
   # shellcheck disable=SC2086
   RUSTC_BOOTSTRAP=1 RUSTFLAGS="--cfg erase_components -Zunstable-options -Cpanic=immediate-abort -Zlocation-detail=none -Zfmt-debug=none" \
-    cargo $wasm "${frontend[@]}" --target-dir target/small -Zbuild-std=std,panic_abort -Zbuild-std-features=optimize_for_size
-  bundle=(--wasm target/small/wasm32-unknown-unknown/wasm-release/quorate_frontend.wasm)
+    cargo $wasm "${frontend[@]}" --target-dir $folder -Zbuild-std=std,panic_abort -Zbuild-std-features=optimize_for_size
 else
   # shellcheck disable=SC2086
   cargo $wasm "${frontend[@]}"
 fi
+bundle+=(--wasm "$folder/wasm32-unknown-unknown/$profile/quorate_frontend.wasm")
 # Without -p: features are then resolved for all default members, so that these builds share what they compile.
-cargo build --bin quorate-bundle
-target/debug/quorate-bundle "${bundle[@]}"
 if [[ ${1:-} = tests ]]; then
-  # The binary comes with its tests. They turn on more features of dependencies: built apart, most of the server would be compiled twice.
+  # Tests turn on more features of dependencies. Naming an example turns them on here too, so that nothing is compiled twice.
+  cargo build --bin quorate-bundle --example seed
+  target/debug/quorate-bundle "${bundle[@]}"
   cargo nextest run --no-run
 else
-  cargo build "${optimised[@]}" --bin quorate
+  cargo build --bin quorate-bundle "${features[@]}"
+  target/debug/quorate-bundle "${bundle[@]}"
+  cargo build "${optimised[@]}" --bin quorate "${features[@]}"
 fi

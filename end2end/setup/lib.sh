@@ -4,12 +4,17 @@ TOP=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 LAB_SH=$TOP/end2end/lab/lab.sh
 export LAB_DIR=${LAB_DIR:-/var/lib/quorate-lab}
 export QUORATE_LAB_DIR=$LAB_DIR # what the tests read
+# Test tools that the machine lacks are installed here. The folder may be deleted at any time.
+TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/tools
+export PATH=$PATH:$TOOLS/bin
 cd "$TOP"
 
 say() { echo "quorate: $*" >&2; }
 die() { echo "quorate: $*" >&2; exit 1; }
 have() { command -v "$1" >/dev/null 2>&1; }
 is_root() { [[ $(id -u) = 0 ]]; }
+
+lint_while_compiling() { export RUSTC_WORKSPACE_WRAPPER=$TOP/end2end/setup/clippy-rustc.sh; }
 
 # Runs a command as root without ever asking for a password.
 as_root() { if is_root; then "$@"; else sudo -n -- "$@"; fi; }

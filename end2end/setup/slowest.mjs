@@ -1,10 +1,10 @@
-// Prints the ten slowest tests of the last run, those that needed a second try, those that failed, and one closing line with the counts, from the reports that nextest and Playwright leave.
+// Prints the ten slowest tests of the last run, those that failed, and one closing line, from the reports that nextest and Playwright leave.
+// The argument, if not empty, says why the run did not pass. It becomes the closing line, so that partial counts never look like a result.
 
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 
 const tests = [];
 const failed = [];
-const retried = [];
 let passed = 0;
 
 for (const profile of existsSync("target/nextest") ? readdirSync("target/nextest") : []) {
@@ -14,7 +14,6 @@ for (const profile of existsSync("target/nextest") ? readdirSync("target/nextest
     const attribute = (name) => attributes.match(new RegExp(`${name}="([^"]*)"`))?.[1] ?? "";
     const name = `${attribute("classname")} ${attribute("name")}`;
     tests.push({ name, seconds: Number(attribute("time")) });
-    if (/<flaky/.test(body ?? "")) retried.push(name);
     if (/<(failure|error)/.test(body ?? "")) failed.push({ name, why: "" }); else passed += 1;
   }
 }
@@ -30,8 +29,7 @@ function walk(suite, file) {
       const seconds = run.results.reduce((sum, result) => sum + result.duration, 0) / 1000;
       const name = `${file} ${spec.title} [${run.projectName}]`;
       tests.push({ name, seconds });
-      if (run.status === "flaky") retried.push(name);
-      if (run.status === "expected" || run.status === "flaky") passed += 1;
+      if (run.status === "expected") passed += 1;
       else if (run.status !== "skipped") failed.push({ name, why: plain(run.results.at(-1)?.error?.message) });
     }
   }
@@ -45,7 +43,8 @@ console.log("== the ten slowest tests");
 for (const test of tests.sort((a, b) => b.seconds - a.seconds).slice(0, 10)) {
   console.log(`${test.seconds.toFixed(1).padStart(6)} s  ${test.name}`);
 }
-for (const name of retried) console.log(`== needed a second try: ${name}`);
 for (const { name, why } of failed) console.log(`== failed: ${name}${why}`);
-console.log(`${passed} passed (${retried.length} at the second try), ${failed.length} failed`);
-if (failed.length > 0) process.exitCode = 1;
+const problem = process.argv[2] || (passed === 0 ? "no test ran; check FILTER" : "");
+if (failed.length > 0 || !problem) console.log(`${passed} passed, ${failed.length} failed`);
+if (problem) console.log(problem);
+if (failed.length > 0 || problem) process.exitCode = 1;

@@ -1,64 +1,51 @@
 #!/bin/bash
-# test.sh [unit|soak] - everything `make test` runs, in this order: lint, build, Rust tests (real etcd, real hosts), browser journeys.
-# Whatever it needs is installed first. The lab is taken down at the end, also after a failure or Ctrl-C.
+# test.sh test|check|test-unit|soak [FILTER] - the make targets that run tests. Installs what they need. See docs/testing.md.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
-MODE=${1:-all}
+. end2end/setup/phases.sh
+RUN=${1:-test} FILTER=${2:-}
 OWNER="the tests of $TOP"
 HOSTS=${HOSTS:-9} # three tests of three hosts at a time
 
-phase() { # phase NAME CMD..: run, and keep how long it took
-  local t0=$SECONDS name=$1; shift
-  echo "== $name" >&2
-  "$@"
-  phases+=("$(printf '%5d s  %s' $((SECONDS - t0)) "$name")")
-}
-phases=()
-
-rust_tests() { cargo nextest run --profile "$1"; }
-
-browser_journeys() { (cd end2end && npx --no-install playwright test); }
-
-# Whatever happened: what took how long, and no host left.
-finish() {
-  local rc=$?
-  [[ ${#phases[@]} = 0 ]] || printf '%s\n' "== time by phase" "${phases[@]}"
-  [[ ! -d target/nextest ]] || node end2end/setup/slowest.mjs || rc=1
-  [[ $("$LAB_SH" owner) != "$OWNER" ]] || lab "$OWNER" down || rc=1
-  exit $rc
-}
-
-if [[ $MODE = unit ]]; then
-  only_one "test-unit"
-  end2end/setup/packages.sh build node
+tools() {
+  end2end/setup/packages.sh build "$@"
   end2end/setup/tools.sh nextest node-modules
-  if [[ ! -e $LAB_DIR/cache/mirror/v3.5.16/SHA256SUMS ]]; then # etcd for the tests that need it, without a lab
-    QUORATE_LAB_DIR=$TOP/target/lab; LAB_DIR=$QUORATE_LAB_DIR "$LAB_SH" mirror
-  fi
-  rm -rf target/nextest target/playwright
-  trap finish EXIT
-  phase "build" end2end/setup/build.sh tests
-  phase "Rust tests without hosts" rust_tests unit
-  exit
-fi
+}
 
-need_root "make test" "'make test-unit' runs what needs no hosts."
-only_one "test"
-lab_is_free_for "$OWNER"
-end2end/setup/packages.sh build lab browser
-phase "test tools" end2end/setup/tools.sh nextest node-modules
-rm -rf target/nextest target/playwright
-trap finish EXIT
+# Clippy runs inside the build.
+lint() {
+  cargo fmt --all --check
+  end2end/setup/lint-scripts.sh
+}
 
-if [[ $MODE = soak ]]; then
-  phase "build" end2end/setup/build.sh tests
-  phase "hosts" lab_up "$OWNER" "$HOSTS"
-  phase "soak" rust_tests soak
-else
-  phase "lint" end2end/setup/lint.sh
-  phase "build" end2end/setup/build.sh tests
-  phase "hosts" lab_up "$OWNER" "$HOSTS"
-  phase "Rust tests" rust_tests default
-  phase "doc tests" cargo test --doc --quiet
-  phase "browser journeys" browser_journeys
-fi
+# A filter may match only Rust tests or only browser tests. The closing report fails if it matches neither.
+rust_tests() { cargo nextest run --profile "$1" --no-tests=pass ${FILTER:+"$FILTER"}; }
+browser_tests() { cd end2end && SUITE=$1 npx --no-install playwright test --pass-with-no-tests ${FILTER:+--grep "$FILTER"}; }
+
+lint_while_compiling
+case $RUN in
+  check|test-unit)
+    only_one "$RUN"
+    start_run
+    phase "test tools" tools node
+    if [[ ! -e $LAB_DIR/cache/mirror/v3.5.16/SHA256SUMS ]]; then # etcd for the tests that need it, without a lab
+      QUORATE_LAB_DIR=$TOP/target/lab
+      phase "etcd releases" env LAB_DIR="$QUORATE_LAB_DIR" "$LAB_SH" mirror
+    fi
+    [[ $RUN = test-unit ]] || phase "format and scripts" lint
+    phase "build and clippy" end2end/setup/build.sh tests
+    phase "Rust tests without hosts" rust_tests unit ;;
+  test|soak)
+    need_root "make $RUN" "'make check' runs what needs no hosts."
+    only_one "$RUN"
+    lab_is_free_for "$OWNER"
+    start_run
+    suite=$([[ $RUN = soak ]] && echo soak || echo default)
+    phase "test tools" tools lab headless
+    [[ $RUN = soak ]] || phase "format and scripts" lint
+    phase "build and clippy" end2end/setup/build.sh tests
+    phase "hosts" lab_up "$OWNER" "$HOSTS"
+    phase "Rust tests" rust_tests "$suite"
+    phase "browser tests" browser_tests "$suite" ;;
+  *) die "test.sh: unknown run $RUN" ;;
+esac

@@ -2,9 +2,19 @@
 # tools.sh nextest|deny|node-modules.. - installs the test tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+
+# conda-forge has a prebuilt one. Otherwise it is built without optimisation, which is several times faster and good enough.
+install_nextest() {
+  say "installing cargo-nextest"
+  if have micromamba && micromamba create --quiet --yes --prefix "$TOOLS" --override-channels --channel conda-forge 'cargo-nextest>=0.9.132'; then
+    return
+  fi
+  CARGO_PROFILE_DEV_DEBUG=false env -u RUSTC_WORKSPACE_WRAPPER -u CARGO_BUILD_BUILD_DIR cargo install --locked --quiet --debug --root "$TOOLS" cargo-nextest
+}
+
 for tool in "$@"; do
   case $tool in
-    nextest) have cargo-nextest || { say "installing cargo-nextest"; cargo install --locked --quiet cargo-nextest; } ;;
+    nextest) have cargo-nextest || install_nextest ;;
     deny) have cargo-deny || { say "installing cargo-deny"; cargo install --locked --quiet cargo-deny; } ;;
     node-modules) # npm is asked only when the lock file changed, so that a second run needs no network
       if ! cmp -s end2end/package-lock.json end2end/node_modules/.installed-lock; then

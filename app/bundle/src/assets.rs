@@ -32,19 +32,20 @@ pub struct Site {
     root: PathBuf,
     stamps: Stamps,
     files: BTreeSet<String>,
+    quick: bool,
 }
 
 impl Site {
-    /// Opens (and creates) the folder and reads what the last run made.
-    pub fn open(root: &Path) -> Result<Self> {
+    /// Opens (and creates) the folder and reads what the last run made. `quick` compresses fast instead of well.
+    pub fn open(root: &Path, quick: bool) -> Result<Self> {
         fs::create_dir_all(root).with_context(|| format!("creating {}", root.display()))?;
         let stamps = Stamps::read(root.with_extension("stamps"));
-        Ok(Self { root: root.to_owned(), stamps, files: BTreeSet::new() })
+        Ok(Self { root: root.to_owned(), stamps, files: BTreeSet::new(), quick })
     }
 
     /// Makes one part of the site, or keeps it when its inputs are the ones of the last run and its files are still there.
     pub fn part(&mut self, name: &str, inputs: &[&Path], make: impl FnOnce() -> Result<Vec<Asset>>) -> Result<()> {
-        let print = fingerprint(inputs)?;
+        let print = format!("{}{}", fingerprint(inputs)?, if self.quick { "-quick" } else { "" });
         let kept = self.stamps.made(name, &print).filter(|files| files.iter().all(|f| self.root.join(f).exists()));
         let files = match kept {
             Some(files) => files.to_vec(),
@@ -61,8 +62,11 @@ impl Site {
         let mut files = Vec::new();
         for asset in assets {
             let packed = asset.path.rsplit('.').next().is_some_and(|ending| PACKED.contains(&ending));
-            let twins =
-                if packed { Vec::new() } else { vec![("br", brotli(&asset.bytes)?), ("gz", gzip(&asset.bytes)?)] };
+            let twins = if packed {
+                Vec::new()
+            } else {
+                vec![("br", brotli(&asset.bytes, self.quick)?), ("gz", gzip(&asset.bytes)?)]
+            };
             for (ending, bytes) in twins {
                 // A twin that saves nothing would only cost the embedded binary.
                 if bytes.len() < asset.bytes.len() {
@@ -120,11 +124,11 @@ pub fn read_folder(folder: &Path) -> Result<Vec<Asset>> {
     Ok(assets)
 }
 
-fn brotli(bytes: &[u8]) -> Result<Vec<u8>> {
+fn brotli(bytes: &[u8], quick: bool) -> Result<Vec<u8>> {
     let mut packed = Vec::new();
     // Found by trying them on the wasm: smaller blocks and the model for binary files save 2 KB of 300.
     let params = BrotliEncoderParams {
-        quality: 11,
+        quality: if quick { 2 } else { 11 },
         lgwin: 22,
         lgblock: 16,
         mode: BrotliEncoderMode::BROTLI_MODE_FONT,
@@ -153,7 +157,7 @@ mod tests {
     use super::*;
 
     fn site(root: &Path) -> Site {
-        Site::open(root).expect("opens")
+        Site::open(root, true).expect("opens")
     }
 
     #[test]
@@ -184,7 +188,7 @@ mod tests {
     fn compressed_twins_unpack_to_the_original() {
         let text = b"quorum ".repeat(500);
         let mut plain = Vec::new();
-        brotli::BrotliDecompress(&mut &brotli(&text).expect("packs")[..], &mut plain).expect("unpacks");
+        brotli::BrotliDecompress(&mut &brotli(&text, false).expect("packs")[..], &mut plain).expect("unpacks");
         assert_eq!(plain, text);
         let mut plain = Vec::new();
         let packed = gzip(&text).expect("packs");

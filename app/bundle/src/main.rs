@@ -1,6 +1,6 @@
 //! Makes `target/site`, the folder that the server embeds, out of the compiled browser half, the styles and `public/`.
 //!
-//! Usage: `quorate-bundle [--wasm FILE] [--site DIR]`, started in the checkout's top folder; `make build` runs it after the wasm build.
+//! Usage: `quorate-bundle [--wasm FILE] [--site DIR] [--quick]`, started in the checkout's top folder; `make build` runs it after the wasm build.
 //! Invariant: after a successful run the site folder holds exactly the assets of this run, each whole (written beside, then renamed)
 //! and each with a `.br` and `.gz` that belong to it where compression pays. A part whose inputs did not change is not made again.
 //! Elsewhere: compiling to wasm (Makefile), embedding and content hashes as ETag (server).
@@ -25,12 +25,14 @@ struct Paths {
     style: PathBuf,
     public: PathBuf,
     site: PathBuf,
+    /// Compress fast instead of well.
+    quick: bool,
 }
 
 fn main() -> Result<()> {
     let started = Instant::now();
     let paths = parse(std::env::args().skip(1))?;
-    let mut site = assets::Site::open(&paths.site)?;
+    let mut site = assets::Site::open(&paths.site, paths.quick)?;
 
     site.part("browser", &[&paths.wasm], || browser::bindings(&paths.wasm))?;
     site.part("style", &[parent(&paths.style)], || style::compile(&paths.style))?;
@@ -45,13 +47,18 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Paths> {
         style: "style/main.scss".into(),
         public: "public".into(),
         site: "target/site".into(),
+        quick: false,
     };
     while let Some(arg) = args.next() {
+        if arg == "--quick" {
+            paths.quick = true;
+            continue;
+        }
         let value = args.next().with_context(|| format!("{arg} wants a path"))?;
         match arg.as_str() {
             "--wasm" => paths.wasm = value.into(),
             "--site" => paths.site = value.into(),
-            _ => bail!("unknown argument {arg}; known are --wasm FILE and --site DIR"),
+            _ => bail!("unknown argument {arg}; known are --wasm FILE, --site DIR and --quick"),
         }
     }
     if !paths.style.exists() {
