@@ -1,7 +1,7 @@
 // Journey: the main job. From the wizard over the reviewed plan and the run to a healthy cluster on screen.
 import { expect, refusal, test, type LabHost } from "./fixtures";
 import { MIRROR, onHost } from "../lib/lab.mjs";
-import { expectSameDocument, live, logIn, markDocument, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
+import { expectOutcome, expectSameDocument, live, logIn, markDocument, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 import type { Page } from "@playwright/test";
 
 const review = (page: Page) => page.getByRole("button", { name: "Review the plan" }).click();
@@ -135,11 +135,11 @@ test("a cluster is installed: wizard, plan, password, run, overview", async ({ p
   await expect(page).toHaveURL(/\/operations\/op-/);
   const states = steps.locator(".step-state");
   await expect(states).toHaveCount(count);
-  await expect(states).toHaveText(Array(count).fill("done"), { timeout: 90_000 });
+  await expectOutcome(page.getByText("Done and verified"), 90_000);
+  await expect(states).toHaveText(Array(count).fill("done"));
   const seen = await page.evaluate(() => (window as unknown as { momentsSeen: string[] }).momentsSeen);
   expect(new Set(seen).size, "states came one by one").toBeGreaterThan(count / 2);
   expect(seen.some((moment) => moment.includes("running"))).toBe(true);
-  await expect(page.getByText("Done and verified")).toBeVisible();
   await expect(page.getByText(`${count} of ${count} steps`)).toBeVisible();
   const output = steps.first().locator("details.output");
   await output.locator("summary").click();
