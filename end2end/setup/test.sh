@@ -22,6 +22,12 @@ lint() {
 rust_tests() { cargo nextest run --profile "$1" --no-tests=pass ${FILTER:+"$FILTER"}; }
 browser_tests() { cd end2end && SUITE=$1 npx --no-install playwright test --pass-with-no-tests ${FILTER:+--grep "$FILTER"}; }
 
+# Members that the Rust tests left running would keep calling their former peers, whose addresses the browser tests reuse.
+browser_hosts() {
+  lab "$OWNER" down
+  lab_up "$OWNER" $((3 * ${WORKERS:-2}))
+}
+
 lint_while_compiling
 case $RUN in
   check|test-unit)
@@ -46,6 +52,7 @@ case $RUN in
     phase "build and clippy" end2end/setup/build.sh tests
     phase "hosts" lab_up "$OWNER" "$HOSTS"
     phase "Rust tests" rust_tests "$suite"
+    phase "fresh hosts" browser_hosts
     phase "browser tests" browser_tests "$suite" ;;
   *) die "test.sh: unknown run $RUN" ;;
 esac
