@@ -24,7 +24,7 @@ case $1 in
     lab_is_free_for "$OWNER"
     step 1 "Installing system packages"
     end2end/setup/packages.sh build lab node
-    step 2 "Building the console and the host image (about 10 minutes on two cores the first time)"
+    step 2 "Building the console and the host image (10 to 15 minutes on two cores the first time)"
     # The build has long stretches on one core, which leave room for the image.
     lab "$OWNER" setup &
     image=$!
