@@ -25,7 +25,7 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     await expect(page.locator(".cluster-health")).toHaveText(/^No quorum/, { timeout: 60_000 });
     await expect(page.getByText("Nothing can be written, and nothing be read reliably")).toBeVisible();
     await shotsWideAndNarrow(page, "no-quorum");
-    await page.getByRole("link", { name: "Look at what is left…" }).click();
+    await page.getByRole("link", { name: "Recover cluster…" }).click();
     await expect(page.getByText("No majority comes back from what is reached")).toBeVisible({ timeout: 120_000 });
     const left = page.getByRole("region", { name: "What is left" });
     await expect(left.getByRole("row", { name: new RegExp(survivor.name) })).toContainText("Runs, waits for others");

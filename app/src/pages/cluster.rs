@@ -44,7 +44,7 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, ClusterId, HostId,
-    cluster::{ClusterEvent, ClusterView, Reach, Scheme},
+    cluster::{ClusterEvent, ClusterView, HealthReason, Reach, Scheme},
     host_task::HostTask,
     live::LiveMessage,
     trend::Trend,
@@ -335,7 +335,8 @@ fn alarm(href: String, path: Memo<String>, alarms: Memo<Option<(Tone, String)>>)
 /// `leader lab2 · etcd 3.5.16 · rev 19 204`, and what can be lost where the health beside it says something else.
 fn header_facts(view: &ClusterView) -> String {
     let mut facts = Vec::new();
-    facts.push(view.leader_member().map_or("no leader".to_owned(), |m| format!("leader {}", m.name)));
+    let leaderless = if view.reachable_voters() == 0 { "leader unknown" } else { "no leader" };
+    facts.push(view.leader_member().map_or(leaderless.to_owned(), |m| format!("leader {}", m.name)));
     let versions = fleet::versions(view);
     if !versions.is_empty() {
         facts.push(format!("etcd {versions}"));
@@ -343,8 +344,7 @@ fn header_facts(view: &ClusterView) -> String {
     if let Some(revision) = fleet::revision(view) {
         facts.push(format!("rev {}", crate::format::count(revision)));
     }
-    let health = view.health().text;
-    let said = health.contains("can lose") || health.contains("the next loss");
+    let said = matches!(view.health_reason(), HealthReason::Healthy | HealthReason::VoterDown | HealthReason::Unfenced);
     if view.tolerance.has_quorum() && !said {
         facts.push(match view.tolerance.can_lose() {
             0 => "can lose no more members".to_owned(),

@@ -1,5 +1,4 @@
-//! What is said where a cluster lost its quorum, and the way to its rescue. Invariant: that nothing is lost if its members come back is
-//! said first.
+//! The notice on the overview of a cluster that has no quorum or cannot be reached.
 
 use crate::{
     components::{
@@ -11,27 +10,40 @@ use crate::{
     routes,
 };
 use leptos::prelude::*;
-use quorate_domain::cluster::HealthLevel;
+use quorate_domain::cluster::HealthReason;
 
-/// Without quorum: what that means, and the way to a rescue for whoever may begin one.
-pub(super) fn note(view: ClusterSignal, rescue: bool) -> AnyView {
+/// Explains the outage. `recover`: the user may start a quorum recovery.
+pub(super) fn note(view: ClusterSignal, recover: bool) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
-    let lost = memo(move || view.with(|v| v.health().level == HealthLevel::NoQuorum && v.operation.is_none()));
+    let reason = memo(move || view.with(|v| v.operation.is_none().then(|| v.health_reason())));
     let note = move || {
-        let rescue = rescue.then(|| link_button(Look::Danger, routes::rescue(&id), "Look at what is left…"));
-        lost.get().then(|| {
+        let (title, advice, look) = match reason.get()? {
+            HealthReason::NoQuorum => (
+                "The cluster has no quorum, so writes and consistent reads fail",
+                "Restart a majority of the members if you can: that loses no data. Otherwise, recover the cluster from the remaining data.",
+                Look::Danger,
+            ),
+            HealthReason::Unreachable => (
+                "The console cannot reach a majority of the members",
+                "The cluster may still serve clients. Check DNS, firewall rules, certificates and credentials, and run etcdctl endpoint health on a member's host. Recover the cluster only if its members are lost.",
+                Look::Plain,
+            ),
+            _ => return None,
+        };
+        let recover = recover.then(|| link_button(look, routes::rescue(&id), "Recover cluster…"));
+        Some(
             view! {
                 <div class="note tone-bad">
                     {Icon::Bad.view()}
                     <div>
-                        <p class="note-title">"Nothing can be written, and nothing be read reliably"</p>
-                        <p>"Bring a majority of its members back if that can be done: then nothing is lost. If it cannot, a rescue makes a new cluster of what is left."</p>
-                        {rescue}
+                        <p class="note-title">{title}</p>
+                        <p>{advice}</p>
+                        {recover}
                     </div>
                 </div>
             }
-            .boxed()
-        })
+            .boxed(),
+        )
     };
     view! { <div role="status">{move || note()}</div> }.boxed()
 }

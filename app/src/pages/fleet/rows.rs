@@ -10,7 +10,7 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
-    cluster::{ClusterView, HealthLevel},
+    cluster::{ClusterView, HealthLevel, HealthReason},
     fleet::Phase,
 };
 use std::sync::Arc;
@@ -30,7 +30,8 @@ pub(super) const COLUMNS: [Column; 10] = [
 
 /// How loud a cluster's health is: a host that is not fenced is as bad as no quorum, because clients may read old data there.
 pub(super) fn health_tone(view: &ClusterView) -> Tone {
-    if view.unfenced.is_empty() { view.health().level.into() } else { Tone::Bad }
+    let reason = view.health_reason();
+    if view.unfenced.is_empty() && reason != HealthReason::Unreachable { reason.level().into() } else { Tone::Bad }
 }
 
 /// A cluster's health as shown: stale views say so instead of claiming anything, and what is silenced says that.

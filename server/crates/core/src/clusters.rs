@@ -36,8 +36,11 @@ impl Console {
     /// The console is not running.
     pub async fn fleet(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<ClusterView>, CoreError> {
         let views = self.runtime()?.live.views();
-        let seen = views.iter().filter(|view| permit.actor().rights.sees(&view.id));
-        Ok(seen.map(|view| (**view).clone()).collect())
+        let mut seen = Vec::new();
+        for view in views.iter().filter(|view| permit.actor().rights.sees(&view.id)) {
+            seen.push(self.without_ended_operation(view).await);
+        }
+        Ok(seen)
     }
 
     /// The permit's cluster, as last seen.
@@ -47,7 +50,18 @@ impl Console {
     pub async fn cluster(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterView, CoreError> {
         let id = permit.cluster()?;
         let view = self.runtime()?.live.view(id).ok_or_else(|| CoreError::not_found("cluster", id))?;
-        Ok((*view).clone())
+        Ok(self.without_ended_operation(&view).await)
+    }
+
+    /// A view learns of an operation's end shortly after the database does.
+    async fn without_ended_operation(&self, view: &ClusterView) -> ClusterView {
+        let mut view = view.clone();
+        if let Some(id) = &view.operation
+            && self.operation_summary(id).await.is_ok_and(|summary| !summary.state.unfinished())
+        {
+            view.operation = None;
+        }
+        view
     }
 
     /// What happened to the permit's cluster, newest first.

@@ -133,6 +133,8 @@ fn health(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
     each("quorate_cluster_has_quorum", "Whether writes are possible.", &|v| {
         flag(v.known() && v.tolerance.has_quorum())
     });
+    let help = "Voting members that respond to the console.";
+    each("quorate_cluster_reachable_voters", help, &|v| v.reachable_voters() as f64);
     each("quorate_cluster_voters", "Members that vote.", &|v| v.tolerance.voters as f64);
     each("quorate_cluster_fault_tolerance", "Members that can be lost before writes stop.", &|v| {
         v.tolerance.can_lose() as f64

@@ -23,7 +23,7 @@ pub use told::Told;
 use crate::clock::Clock;
 use async_trait::async_trait;
 use hub::Hub;
-use poller::{Inputs, Poller};
+use poller::{Inputs, Poller, Refresh};
 use quorate_domain::{
     ClusterId, HostId, OperationId, Timestamp,
     cluster::{ClusterEvent, ClusterRecord, ClusterView, UnitState},
@@ -38,7 +38,7 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// A member as far as it must be known to get to it.
@@ -92,7 +92,7 @@ struct Inner {
 /// A cluster that is being polled.
 struct Watched {
     inputs: watch::Sender<Inputs>,
-    nudge: Arc<Notify>,
+    refresh: mpsc::UnboundedSender<Refresh>,
     stop: CancellationToken,
 }
 
@@ -118,7 +118,8 @@ impl Live {
         });
         self.inner.hub.open(&id);
         let inputs = watch::Sender::new(kept.unwrap_or_default());
-        let watched = Watched { nudge: Arc::default(), stop: self.inner.stop.child_token(), inputs };
+        let (refresh, requests) = mpsc::unbounded_channel();
+        let watched = Watched { refresh, stop: self.inner.stop.child_token(), inputs };
         let mut poller = Poller::new(
             record,
             self.inner.hub.clone(),
@@ -128,7 +129,7 @@ impl Live {
             watched.inputs.subscribe(),
         );
         poller.publish();
-        self.inner.tasks.spawn(poller.run(watched.nudge.clone(), watched.stop.clone()));
+        self.inner.tasks.spawn(poller.run(requests, watched.stop.clone()));
         clusters.insert(id, watched);
     }
 
@@ -215,8 +216,21 @@ impl Live {
 
     /// Asks all members now instead of at the next tick, and for the member list too.
     pub fn refresh(&self, cluster: &ClusterId) {
+        self.request(cluster, Refresh::Soon);
+    }
+
+    /// Returns when the cluster's view reflects everything that happened before this call.
+    pub async fn synchronize(&self, cluster: &ClusterId) {
+        let (done, published) = oneshot::channel();
+        self.request(cluster, Refresh::Wait(done));
+        // An error means that the cluster is not polled, so it has no view.
+        let _ = published.await;
+    }
+
+    fn request(&self, cluster: &ClusterId, request: Refresh) {
         if let Some(watched) = self.clusters().get(cluster) {
-            watched.nudge.notify_one();
+            // Fails only when the console stops.
+            let _ = watched.refresh.send(request);
         }
     }
 

@@ -2,8 +2,10 @@
 //! carries the moment it was taken, and names every member that is configured, silent ones too.
 //! Gathering it lives in `core::live`; only rules that need no IO are here.
 
+mod health;
 mod layout;
 
+pub use health::{Health, HealthLevel, HealthReason};
 pub use layout::{GUIDES_UNIT, Layout};
 
 use crate::{
@@ -60,6 +62,11 @@ pub enum MemberRole {
     /// Receives the log, does not vote.
     Learner,
 }
+
+/// etcd's alarm for a database that has reached its quota.
+pub const NOSPACE: &str = "NOSPACE";
+/// etcd's alarm for members whose data differs.
+pub const CORRUPT: &str = "CORRUPT";
 
 /// The reason of a member that was not asked yet, since the console looks.
 pub const NOT_ASKED: &str = "no answer yet";
@@ -211,7 +218,7 @@ pub struct ClusterView {
     pub alarms: Vec<String>,
     /// Backend quota in bytes as installed, if known.
     pub quota: Option<Wide>,
-    /// Since when there is no quorum; none while there is.
+    /// When the loss of quorum was first observed; none until then, and again once a quorum is observed.
     pub no_quorum_since: Option<Timestamp>,
     /// The unfinished operation on this cluster, if any.
     pub operation: Option<OperationId>,
@@ -226,79 +233,7 @@ pub struct ClusterView {
     pub notes: ClusterNotes,
 }
 
-/// How a cluster is, worst last, so that sorting descending puts what needs a person first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum HealthLevel {
-    /// All members answer.
-    Healthy,
-    /// No answer yet since the console looks.
-    Unknown,
-    /// Works, and something needs a person.
-    AtRisk,
-    /// Writes are not possible.
-    NoQuorum,
-}
-
-/// Health in words first.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Health {
-    /// The level.
-    pub level: HealthLevel,
-    /// "Healthy: 3 of 3 voters, can lose 1".
-    pub text: String,
-}
-
 impl ClusterView {
-    /// The health of this view in words (design §7). A host that is not fenced is told whatever else there is to say.
-    pub fn health(&self) -> Health {
-        let Health { level, text } = self.health_of_members();
-        if self.unfenced.is_empty() {
-            return Health { level, text };
-        }
-        let (t, hosts) = (self.tolerance, self.unfenced.join(", "));
-        let text = match level {
-            HealthLevel::Healthy => {
-                format!("Not fenced: {hosts}; {} of {} voters, can lose {}", t.healthy, t.voters, t.can_lose())
-            }
-            _ => format!("{text}; not fenced: {hosts}"),
-        };
-        Health { level: level.max(HealthLevel::AtRisk), text }
-    }
-
-    fn health_of_members(&self) -> Health {
-        let t = self.tolerance;
-        let (level, text) = if !self.known() {
-            (HealthLevel::Unknown, "Not seen yet".to_owned())
-        } else if !t.has_quorum() {
-            let since =
-                self.no_quorum_since.map_or(String::new(), |at| format!(" since {}", &at.to_utc_text()[11..16]));
-            (
-                HealthLevel::NoQuorum,
-                format!("No quorum{since}: {} of {} voters, {} needed", t.healthy, t.voters, t.quorum),
-            )
-        } else if self.leader.is_none() {
-            (HealthLevel::AtRisk, "Electing a leader".to_owned())
-        } else if let Some(alarm) = self.alarms.first() {
-            (HealthLevel::AtRisk, format!("Alarm: {alarm}"))
-        } else if t.healthy < t.voters {
-            let next = match t.can_lose() {
-                0 => "the next loss stops writes".to_owned(),
-                n => format!("can lose {n}"),
-            };
-            (HealthLevel::AtRisk, format!("At risk: {} of {} voters, {next}", t.healthy, t.voters))
-        } else if let Some(learner) =
-            self.members.iter().find(|m| m.role == MemberRole::Learner && m.reachability != Reachability::Answering)
-        {
-            (HealthLevel::AtRisk, format!("Learner {} does not answer", learner.name))
-        } else {
-            (HealthLevel::Healthy, format!("Healthy: {} of {} voters, can lose {}", t.healthy, t.voters, t.can_lose()))
-        };
-        Health { level, text }
-    }
-
     /// Whether its alarms are silenced: somebody works on it and said so. They are shown all the same.
     pub fn silenced(&self, now: Timestamp) -> bool {
         self.notes.maintenance.as_ref().is_some_and(|maintenance| maintenance.phase(now) == Phase::Active)
@@ -327,7 +262,8 @@ impl ClusterView {
 
     /// Whether anything is known of it: somebody answered since the console looks, or all were waited for in vain.
     pub fn known(&self) -> bool {
-        known(&self.members)
+        let waited_in_vain = !self.members.is_empty() && self.members.iter().all(MemberView::silent);
+        waited_in_vain || self.members.iter().any(|m| m.last_seen.is_some())
     }
 
     /// The leader's view.
@@ -341,12 +277,6 @@ impl ClusterView {
         let own = member.status.as_ref()?;
         (member.reachability == Reachability::Answering).then(|| leader.raft_index.0.saturating_sub(own.raft_applied.0))
     }
-}
-
-/// See [`ClusterView::known`]; for members that are not in a view yet.
-pub fn known(members: &[MemberView]) -> bool {
-    let waited_in_vain = !members.is_empty() && members.iter().all(MemberView::silent);
-    waited_in_vain || members.iter().any(|m| m.last_seen.is_some())
 }
 
 /// A cluster's row on the fleet page: the whole view, which the page sorts by health.

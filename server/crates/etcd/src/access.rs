@@ -107,8 +107,13 @@ impl Material {
             .with_safe_default_protocol_versions()
             .map_err(|e| bad("ca", e.to_string()))?
             .with_root_certificates(roots);
+        // A resumed session skips certificate validation, and would hide an expired certificate.
+        let full_handshakes = |mut config: ClientConfig| {
+            config.resumption = rustls::client::Resumption::disabled();
+            Some(config)
+        };
         if certificate.is_empty() {
-            return Ok(Some(config.with_no_client_auth()));
+            return Ok(full_handshakes(config.with_no_client_auth()));
         }
         let chain = certificates("certificate", certificate)?;
         let no_key = "This is no private key in PEM that is not itself encrypted: it starts with “-----BEGIN … PRIVATE KEY-----”";
@@ -119,7 +124,7 @@ impl Material {
             }
             other => bad("certificate", format!("This pair cannot be used: {other}")),
         });
-        paired.map(Some)
+        paired.map(full_handshakes)
     }
 }
 

@@ -22,6 +22,9 @@ use tonic::transport::{Channel, Endpoint};
 /// Between two looks whether a learner has heard of a login.
 const HEARD: Duration = Duration::from_millis(20);
 
+/// The deadline of a request on a new connection, including the TLS handshake.
+const PROBE: Duration = Duration::from_secs(3);
+
 /// Talks to one member. Cheap to clone; clones share the connection.
 #[derive(Clone)]
 pub struct MemberClient {
@@ -151,6 +154,23 @@ impl MemberClient {
     pub async fn health(&self, deadline: Duration) -> Result<HealthAnswer, EtcdError> {
         let body = bounded(deadline, http::get(&self.shared.endpoint, "/health?serializable=true")).await?;
         serde_json::from_str(&body).map_err(|e| EtcdError::Malformed(format!("its health answer: {e}")))
+    }
+
+    /// Connects as a new client would. If that fails, the open connection is dropped, so that the next call reports the cause.
+    pub async fn probe_new_connection(&self) {
+        let generation = self.state().generation;
+        let answer = bounded(PROBE, http::get(&self.shared.endpoint, "/version")).await;
+        if answer.is_err_and(|error| error.is_silence()) {
+            self.redial(generation);
+        }
+    }
+
+    /// Whether the member serves the v2 API and has keys there. Snapshots do not contain them.
+    pub async fn has_v2_keys(&self) -> bool {
+        let body = bounded(PROBE, http::get(&self.shared.endpoint, "/v2/keys")).await;
+        let listing = body.ok().and_then(|body| serde_json::from_str::<serde_json::Value>(&body).ok());
+        // 110: v2 authentication is on, so the store is in use.
+        listing.is_some_and(|listing| listing["node"]["nodes"][0].is_object() || listing["errorCode"] == 110)
     }
 
     /// The text of `/metrics`.

@@ -42,8 +42,13 @@ impl Pki {
     /// # Panics
     /// When a name is none.
     pub fn member(&self, names: &[&str]) -> Pair {
-        let mut params = params(names[0], names);
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(member_params(names))
+    }
+
+    /// A member certificate that expired in 2020.
+    pub fn expired_member(&self, names: &[&str]) -> Pair {
+        let mut params = member_params(names);
+        params.not_after = rcgen::date_time_ymd(2020, 1, 1);
         self.sign(params)
     }
 
@@ -62,6 +67,12 @@ impl Pki {
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate").pem();
         Pair { certificate, key: key.serialize_pem() }
     }
+}
+
+fn member_params(names: &[&str]) -> CertificateParams {
+    let mut params = params(names[0], names);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params
 }
 
 fn params(name: &str, names: &[&str]) -> CertificateParams {

@@ -5,10 +5,11 @@
 use quorate_domain::{
     ClusterId, HostId, MemberId, OperationId, Timestamp,
     cluster::{
-        ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberStatus, MemberView, Reachability, UnitState,
+        ClusterMemberRecord, ClusterRecord, ClusterView, HealthReason, MemberRole, MemberStatus, MemberView,
+        Reachability, UnitState,
     },
     fleet::ClusterNotes,
-    quorum::Tolerance,
+    quorum::{Tolerance, quorum},
     wide::Wide,
 };
 use quorate_etcd::{ListedMember, StatusReply, alarms, bootstrap_member_id};
@@ -16,7 +17,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The reason of a member that was not asked yet: nothing is known, good or bad.
 pub use quorate_domain::cluster::NOT_ASKED;
-use quorate_domain::cluster::known;
 
 /// How long answering voters that follow no leader count as electing one. After that they cannot reach each other.
 const ELECTION: i64 = 5_000;
@@ -151,7 +151,7 @@ pub fn assemble(scene: &Scene<'_>, previous: Option<&ClusterView>) -> ClusterVie
     let leader = leader(&members);
     let tolerance = tolerance(&members, leader, scene);
     let alarms = alarm_words(&members, leader).unwrap_or_else(|| previous.map_or(Vec::new(), |p| p.alarms.clone()));
-    ClusterView {
+    let mut view = ClusterView {
         id: ClusterId::clone(&scene.record.id),
         name: scene.record.name.clone(),
         seq: Wide(previous.map_or(1, |p| p.seq.0 + 1)),
@@ -159,7 +159,7 @@ pub fn assemble(scene: &Scene<'_>, previous: Option<&ClusterView>) -> ClusterVie
         scheme: scene.record.scheme,
         reach: scene.record.reach,
         cluster_id_hex: scene.cluster_id.map(|id| format!("{id:x}")),
-        no_quorum_since: no_quorum_since(&members, tolerance, scene, previous),
+        no_quorum_since: previous.and_then(|p| p.no_quorum_since).filter(|_| !tolerance.has_quorum()),
         leader: leader.map(|(id, _)| id),
         members,
         tolerance,
@@ -169,7 +169,11 @@ pub fn assemble(scene: &Scene<'_>, previous: Option<&ClusterView>) -> ClusterVie
         unfenced: Vec::new(),
         tick_millis: 0,
         notes: ClusterNotes::default(),
+    };
+    if view.health_reason() == HealthReason::NoQuorum {
+        view.no_quorum_since.get_or_insert(scene.leaderless_since.unwrap_or(scene.taken_at));
     }
+    view
 }
 
 fn member(seat: &Seat, scene: &Scene<'_>, previous: Option<&ClusterView>) -> MemberView {
@@ -233,6 +237,12 @@ pub(super) fn leader(members: &[MemberView]) -> Option<(MemberId, u64)> {
         votes.iter().filter(|((term, _), _)| *term == newest).max_by_key(|&(&(_, id), &count)| (count, id))?;
     let against: Vec<u64> =
         voters().filter(|s| s.leader.is_none() && s.raft_term.0 >= term).map(|s| s.raft_term.0).collect();
+    // Followers notice a dead leader one by one. The election has begun when the first one does.
+    let silent = !answering(members).any(|(m, _)| m.id == leader);
+    let majority = quorum(members.iter().filter(|m| m.role == MemberRole::Voter).count());
+    if silent && !against.is_empty() && count < majority {
+        return None;
+    }
     let newer = against.iter().any(|&t| t > term);
     (count > against.len() || (count == against.len() && !newer)).then_some((leader, term))
 }
@@ -249,19 +259,6 @@ fn tolerance(members: &[MemberView], leader: Option<(MemberId, u64)>, scene: &Sc
     let voters = members.iter().filter(|m| m.role == MemberRole::Voter).count();
     let healthy = answering(members).filter(|(m, s)| m.role == MemberRole::Voter && counts(m, s)).count();
     Tolerance::of(voters, healthy)
-}
-
-fn no_quorum_since(
-    members: &[MemberView],
-    tolerance: Tolerance,
-    scene: &Scene<'_>,
-    previous: Option<&ClusterView>,
-) -> Option<Timestamp> {
-    if tolerance.has_quorum() || !known(members) {
-        return None;
-    }
-    let before = previous.and_then(|p| p.no_quorum_since);
-    Some(before.or(scene.leaderless_since).unwrap_or(scene.taken_at))
 }
 
 /// Alarms as the members tell that follow the leader (all that answer, when there is none); none if nobody answers.

@@ -126,12 +126,11 @@ fn last_leader(view: &ClusterView) -> Option<(MemberId, u64)> {
 
 fn quorum(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<NewEvent>) {
     let t = next.tolerance;
-    match (previous.tolerance.has_quorum(), t.has_quorum()) {
-        (true, false) => {
-            let text = format!("No quorum: {} of {} voters, {} needed", t.healthy, t.voters, t.quorum);
-            push(happened, ClusterEventKind::QuorumLost, text);
+    match (previous.no_quorum_since, next.no_quorum_since) {
+        (None, Some(_)) => {
+            push(happened, ClusterEventKind::QuorumLost, format!("No quorum: {}", next.reachable_text()));
         }
-        (false, true) => {
+        (Some(_), None) => {
             push(happened, ClusterEventKind::QuorumBack, format!("Quorum again: {} of {} voters", t.healthy, t.voters));
         }
         _ => {}

@@ -13,7 +13,10 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+
+/// How often a new connection is tested. An open one survives expired certificates and new firewall rules.
+const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
 type Opening = Shared<BoxFuture<'static, Result<MemberClient, String>>>;
 
@@ -22,11 +25,12 @@ pub(super) struct Link {
     record: Arc<ClusterRecord>,
     endpoints: Arc<dyn Endpoints>,
     opening: Mutex<Option<Opening>>,
+    probed: Mutex<Instant>,
 }
 
 impl Link {
     pub fn new(address: MemberAddress, record: Arc<ClusterRecord>, endpoints: Arc<dyn Endpoints>) -> Self {
-        Self { address, record, endpoints, opening: Mutex::default() }
+        Self { address, record, endpoints, opening: Mutex::default(), probed: Mutex::new(Instant::now()) }
     }
 
     /// The member's status; the deadline holds for the way there and the answer together. Where etcd asks for users, a learner logs nobody
@@ -34,6 +38,9 @@ impl Link {
     pub async fn status(&self, deadline: Duration, voter: Option<Arc<Self>>) -> Result<StatusReply, String> {
         self.ask(deadline, async |client| {
             let answer = client.status(deadline).await;
+            if answer.is_ok() {
+                self.probe_if_due(&client);
+            }
             let refused = answer.as_ref().is_err_and(EtcdError::is_for_voters);
             let Some(voter) = voter.filter(|_| refused) else { return answer };
             match voter.open().await {
@@ -42,6 +49,15 @@ impl Link {
             }
         })
         .await
+    }
+
+    fn probe_if_due(&self, client: &MemberClient) {
+        let mut probed = self.probed.lock().unwrap_or_else(PoisonError::into_inner);
+        if probed.elapsed() >= PROBE_INTERVAL {
+            *probed = Instant::now();
+            let client = client.clone();
+            tokio::spawn(async move { client.probe_new_connection().await });
+        }
     }
 
     /// The member's own list.

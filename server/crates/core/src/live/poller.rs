@@ -30,7 +30,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Notify, mpsc, watch},
+    sync::{mpsc, oneshot, watch},
     task::{JoinError, JoinSet},
     time::{Instant, sleep_until},
 };
@@ -54,6 +54,13 @@ pub(super) struct Inputs {
     pub operation: Option<OperationId>,
     pub notes: ClusterNotes,
     pub unfenced: Vec<String>,
+}
+
+/// A request to poll before the next tick.
+pub(super) enum Refresh {
+    Soon,
+    /// The sender is notified when the new view is published.
+    Wait(oneshot::Sender<()>),
 }
 
 pub(super) struct Poller {
@@ -152,7 +159,7 @@ impl Poller {
     }
 
     /// Polls until `stop`; asks under way are given up then.
-    pub async fn run(mut self, nudge: Arc<Notify>, stop: CancellationToken) {
+    pub async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Refresh>, stop: CancellationToken) {
         let mut patience = FIRST_PATIENCE;
         loop {
             let began = Instant::now();
@@ -165,10 +172,38 @@ impl Poller {
             self.ask_for_list();
             self.ask_for_latencies();
             let until = due(&self.record.id, began, tick);
-            if stop.run_until_cancelled(self.rest(until, &nudge)).await.is_none() {
+            if stop.run_until_cancelled(self.rest(until, &mut requests)).await.is_none() {
                 return;
             }
         }
+    }
+
+    /// Publishes a view that consists only of answers to requests sent from now on.
+    async fn synchronize(&mut self) {
+        // Applies a new record before its members are asked.
+        self.publish();
+        self.asks = JoinSet::new();
+        self.list.pending = false;
+        self.lines.iter_mut().for_each(|line| line.pending = false);
+        self.poll_all().await;
+        self.list.asked = None;
+        self.ask_for_list();
+        let mut changed = false;
+        while let Some(reply) = self.asks.join_next().await {
+            changed |= self.take(reply);
+        }
+        if changed {
+            self.poll_all().await;
+        }
+    }
+
+    /// Asks all members and waits for each, also for those that were silent before.
+    async fn poll_all(&mut self) {
+        self.ask_all();
+        while let Some(reply) = self.asks.join_next().await {
+            self.take(reply);
+        }
+        self.publish();
     }
 
     fn ask_all(&mut self) {
@@ -205,8 +240,9 @@ impl Poller {
             return;
         }
         let Some(view) = &self.previous else { return };
-        let healthy = view.members.iter().filter(|m| m.healthy() && view.leader.is_some());
-        let followers = healthy.filter_map(|m| {
+        // Also without a leader: adding a voter that never starts can be what cost the quorum.
+        let voters = view.members.iter().filter(|m| m.role == MemberRole::Voter);
+        let followers = voters.filter(|m| m.reachability == Reachability::Answering).filter_map(|m| {
             let status = m.status.as_ref().filter(|s| s.leader == view.leader)?;
             Some((Some(m.id) == view.leader, status.raft_applied.0, m.id))
         });
@@ -234,7 +270,7 @@ impl Poller {
     }
 
     /// Takes late answers until the next tick is due, or something asks for it earlier.
-    async fn rest(&mut self, until: Instant, nudge: &Notify) {
+    async fn rest(&mut self, until: Instant, requests: &mut mpsc::UnboundedReceiver<Refresh>) {
         loop {
             tokio::select! {
                 biased;
@@ -251,8 +287,12 @@ impl Poller {
                         return;
                     }
                 }
-                () = nudge.notified() => {
+                Some(request) = requests.recv() => {
                     self.list.asked = None;
+                    let Refresh::Wait(done) = request else { return };
+                    self.synchronize().await;
+                    // The caller may have given up.
+                    let _ = done.send(());
                     return;
                 }
                 () = sleep_until(until) => return,

@@ -10,14 +10,14 @@ use quorate_core::{
 use quorate_domain::{
     ClusterId, HostId, MemberId, OperationId, Timestamp,
     cluster::{
-        ClusterEvent, ClusterEventKind as Kind, ClusterRecord, ClusterView, HealthLevel, MemberRole, MemberView,
-        Reachability, UnitState,
+        ClusterEvent, ClusterEventKind as Kind, ClusterRecord, ClusterView, HealthLevel, HealthReason, MemberRole,
+        MemberView, Reachability, UnitState,
     },
     live::LiveMessage,
 };
 use quorate_etcd::{Material, MemberEndpoint};
 use quorate_testkit::{
-    etcd::{CALL, EtcdCluster, PATIENCE, VERSION},
+    etcd::{CALL, EtcdCluster, PATIENCE, SecuredEtcd, VERSION},
     until::{until, until_some},
 };
 use std::sync::{
@@ -368,6 +368,37 @@ impl Endpoints for WithLogin {
         let access = self.0.access().map_err(|bad| bad.message)?;
         Ok(DirectEndpoints.endpoint(cluster, member).await?.with_access(access))
     }
+}
+
+#[tokio::test]
+async fn an_expired_certificate_is_noticed_although_the_open_connection_works() {
+    let mut etcd = SecuredEtcd::start().await;
+    let url = etcd.process_mut().client_url().to_owned();
+    let mut record = record(&EtcdCluster::start(1).await);
+    record.members[0].client_url.clone_from(&url);
+    record.members[0].peer_url = etcd.process_mut().peer_url().to_owned();
+    let (id, memory) = (record.id.clone(), Arc::new(Memory::default()));
+    let live = Live::new("1.2.3", Arc::new(SystemClock), Arc::new(WithLogin(etcd.material())), memory.clone());
+    live.add(record);
+    let _watching = live.subscribe(CancellationToken::new());
+    let health = || live.view(&id).expect("a view").health();
+    until(PATIENCE, "the cluster is healthy", async || health().reason == HealthReason::Healthy).await;
+
+    let (address, _) = quorate_domain::names::split_url(&url).expect("a URL");
+    etcd.serve(&etcd.pki().expired_member(&[&address]));
+    until(PATIENCE, "the health names the expired certificate", async || health().text.contains("expired")).await;
+    assert!(health().text.starts_with(&format!("Unreachable: {url}: ")), "{:?}", health());
+    assert!(memory.events.lock().expect("lock").iter().all(|event| event.kind != Kind::QuorumLost));
+    live.close().await;
+}
+
+#[tokio::test]
+async fn a_synchronized_view_shows_a_change_at_once() {
+    let mut theatre = Theatre::open(1).await;
+    let learner = theatre.etcd.add_learner(0).await;
+    theatre.live.synchronize(&theatre.id).await;
+    let id = theatre.etcd.id(learner).await;
+    assert!(theatre.now().members.iter().any(|member| member.id == id), "{:?}", theatre.now());
 }
 
 #[tokio::test]

@@ -2,7 +2,10 @@
 //! an address of its own.
 
 use super::{CALL, EtcdProcess, PATIENCE, VERSION, etcd_binary, own_address, shape, wire::Wire};
-use crate::{pki::Pki, until::until};
+use crate::{
+    pki::{Pair, Pki},
+    until::until,
+};
 use quorate_etcd::{Material, MemberClient, MemberEndpoint};
 use std::path::Path;
 use tempfile::TempDir;
@@ -11,7 +14,7 @@ use tempfile::TempDir;
 pub struct SecuredEtcd {
     process: EtcdProcess,
     pki: Pki,
-    _files: TempDir,
+    files: TempDir,
     _wire: Wire,
 }
 
@@ -44,7 +47,7 @@ impl SecuredEtcd {
         shape.client_url = shape.client_url.replacen("http:", "https:", 1);
         let initial = format!("{}={}", shape.name, shape.peer_url);
         let process = EtcdProcess::start(&etcd_binary(VERSION), shape, &initial, &format!("test-{ip}"), "new", &tls);
-        let new = Self { process, pki, _files: files, _wire: wire };
+        let new = Self { process, pki, files, _wire: wire };
         let client = new.client(&new.material());
         until(PATIENCE, "it answers", async || client.status(CALL).await.is_ok_and(|s| s.status.leader.is_some()))
             .await;
@@ -54,6 +57,16 @@ impl SecuredEtcd {
     /// Its process.
     pub fn process_mut(&mut self) -> &mut EtcdProcess {
         &mut self.process
+    }
+
+    /// Serves this certificate to new connections; etcd reads the files at each handshake.
+    ///
+    /// # Panics
+    /// When the files cannot be written.
+    pub fn serve(&self, pair: &Pair) {
+        for (name, text) in [("member.crt", &pair.certificate), ("member.key", &pair.key)] {
+            std::fs::write(self.files.path().join(name), text).expect("write a certificate");
+        }
     }
 
     /// Who signed its certificate.

@@ -215,6 +215,44 @@ fn an_election_is_no_loss_of_quorum_until_it_takes_too_long() {
 }
 
 #[test]
+fn followers_that_notice_a_dead_leader_at_different_times_keep_quorum() {
+    let three = vec![REFUSED, says(5, 1), no_leader(5)];
+    let five = vec![REFUSED, REFUSED, says(5, 1), says(5, 1), no_leader(5)];
+    for (size, answers) in [(3, three), (5, five)] {
+        let mut stage = Stage::new(size);
+        stage.step(0, &vec![says(5, 1); answers.len()]);
+        let view = stage.step(250, &answers);
+        assert_eq!((view.health_reason(), view.no_quorum_since), (HealthReason::Electing, None), "{size} members");
+    }
+}
+
+#[test]
+fn lost_quorum_reports_the_reachable_voters() {
+    let text = |answers: &[Option<Option<Says>>]| {
+        let mut stage = Stage::new(4);
+        stage.step(0, answers);
+        stage.step(ELECTION, answers).health().text
+    };
+    let two = text(&[no_leader(5), no_leader(5), REFUSED, REFUSED]);
+    assert_eq!(two, "No quorum since 00:16: 2 of 4 voters reachable, 3 needed");
+    let partitioned = text(&[no_leader(5); 4]);
+    assert_eq!(partitioned, "No quorum since 00:16: 4 of 4 voters reachable, no leader elected");
+}
+
+#[test]
+fn silence_is_not_lost_quorum_unless_the_units_are_stopped() {
+    let mut stage = Stage::new(3);
+    let view = stage.step(0, &[REFUSED; 3]);
+    assert_eq!(view.health().text, "Unreachable: http://10.0.0.1:2379: connection refused");
+    assert_eq!((view.health().level, view.no_quorum_since), (HealthLevel::AtRisk, None));
+    let view = stage.step(60_000, &[says(5, 2), REFUSED, REFUSED]);
+    assert_eq!(view.health().text, "Unreachable: http://10.0.0.2:2379: connection refused", "m1 has a leader");
+    let stopped = UnitState { active: "inactive".into(), enabled: true, taken_at: Timestamp(stage.now) };
+    stage.units.extend([1, 2].map(|n| (HostId::from_random([n; 10]), stopped.clone())));
+    assert_eq!(stage.step(1000, &[REFUSED; 3]).health_reason(), HealthReason::NoQuorum);
+}
+
+#[test]
 fn an_answer_from_elsewhere_is_no_answer() {
     let mut stage = Stage::new(3);
     let good = |stage: &Stage, n: u64| Some(Ok(stage.reply(MemberId(n), Says(5, Some(1)))));
@@ -294,8 +332,8 @@ proptest! {
             let view = stage.step(250, &row);
             prop_assert_eq!(view.members.len(), usize::from(size));
             prop_assert!(view.members.is_sorted_by_key(|m| m.name.clone()));
-            prop_assert_eq!(view.no_quorum_since.is_some(),
-                !view.tolerance.has_quorum() && view.known());
+            prop_assert!(view.no_quorum_since.is_none() || !view.tolerance.has_quorum());
+            prop_assert!(view.no_quorum_since.is_some() || view.health().level != HealthLevel::NoQuorum);
             for (member, answer) in view.members.iter().zip(&row) {
                 if let Some(answer) = answer {
                     prop_assert_eq!(member.reachability == Reachability::Answering, answer.is_some());

@@ -53,9 +53,9 @@ fn a_console_that_sees_nobody_does_not_accuse_the_leader() {
     let mut stage = running();
     let kinds = |told: Vec<(K, String)>| told.into_iter().map(|(k, _)| k).collect::<Vec<_>>();
     let blind = told(&mut stage, |s| _ = s.step(1000, &[REFUSED, REFUSED, REFUSED]));
-    assert_eq!(kinds(blind), [K::MemberLost, K::MemberLost, K::MemberLost, K::QuorumLost]);
+    assert_eq!(kinds(blind), [K::MemberLost, K::MemberLost, K::MemberLost]);
     let seeing = told(&mut stage, |s| _ = s.step(1000, &[says(5, 1), says(5, 1), says(5, 1)]));
-    assert_eq!(kinds(seeing), [K::MemberBack, K::MemberBack, K::MemberBack, K::QuorumBack]);
+    assert_eq!(kinds(seeing), [K::MemberBack, K::MemberBack, K::MemberBack]);
 }
 
 #[test]

@@ -1,0 +1,172 @@
+//! The health of a cluster, derived from one view.
+
+use super::{ClusterView, MemberRole, MemberView, Reachability};
+use serde::{Deserialize, Serialize};
+
+/// Severity, worst last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum HealthLevel {
+    /// All members respond.
+    Healthy,
+    /// The first poll has not finished.
+    Unknown,
+    /// The cluster needs attention, or the console cannot reach it.
+    AtRisk,
+    /// Writes are not possible.
+    NoQuorum,
+}
+
+/// The condition that determines a cluster's health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum HealthReason {
+    /// All members respond and follow one leader.
+    Healthy,
+    /// The first poll has not finished.
+    NotPolled,
+    /// The console cannot reach a majority, and has no evidence that quorum is lost.
+    Unreachable,
+    /// Quorum is lost.
+    NoQuorum,
+    /// A leader election is in progress.
+    Electing,
+    /// etcd has raised an alarm.
+    Alarm,
+    /// A voting member is down or isolated.
+    VoterDown,
+    /// A learner is down.
+    LearnerDown,
+    /// A host that quorum recovery excluded is not fenced yet.
+    Unfenced,
+}
+
+impl HealthReason {
+    /// The severity.
+    pub fn level(self) -> HealthLevel {
+        match self {
+            Self::Healthy => HealthLevel::Healthy,
+            Self::NotPolled => HealthLevel::Unknown,
+            Self::NoQuorum => HealthLevel::NoQuorum,
+            Self::Unreachable | Self::Electing | Self::Alarm | Self::VoterDown | Self::LearnerDown | Self::Unfenced => {
+                HealthLevel::AtRisk
+            }
+        }
+    }
+}
+
+/// The health of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Health {
+    /// Severity.
+    pub level: HealthLevel,
+    /// Cause.
+    pub reason: HealthReason,
+    /// Summary, such as "Healthy: 3 of 3 voters, can lose 1".
+    pub text: String,
+}
+
+impl MemberView {
+    /// The address and the cause, if the last poll of this member failed.
+    pub fn connection_error(&self) -> Option<String> {
+        let Reachability::Unreachable { reason, .. } = &self.reachability else { return None };
+        let address = self.client_urls.first().or(self.peer_urls.first()).unwrap_or(&self.name);
+        self.silent().then(|| format!("{address}: {reason}"))
+    }
+}
+
+impl ClusterView {
+    /// The current health. Unfenced hosts are named whatever the reason is.
+    pub fn health(&self) -> Health {
+        let reason = self.health_reason();
+        let mut text = self.health_text(reason);
+        if self.unfenced.is_empty() {
+            return Health { level: reason.level(), reason, text };
+        }
+        if reason != HealthReason::Unfenced {
+            text = format!("{text}; not fenced: {}", self.unfenced.join(", "));
+        }
+        Health { level: reason.level().max(HealthLevel::AtRisk), reason, text }
+    }
+
+    /// The condition that determines the health.
+    pub fn health_reason(&self) -> HealthReason {
+        let down = |m: &MemberView| m.reachability != Reachability::Answering;
+        if !self.known() {
+            HealthReason::NotPolled
+        } else if !self.tolerance.has_quorum() {
+            if self.quorum_is_lost() { HealthReason::NoQuorum } else { HealthReason::Unreachable }
+        } else if self.leader.is_none() {
+            HealthReason::Electing
+        } else if !self.alarms.is_empty() {
+            HealthReason::Alarm
+        } else if self.tolerance.healthy < self.tolerance.voters {
+            HealthReason::VoterDown
+        } else if self.members.iter().any(down) {
+            HealthReason::LearnerDown
+        } else if !self.unfenced.is_empty() {
+            HealthReason::Unfenced
+        } else {
+            HealthReason::Healthy
+        }
+    }
+
+    /// The number of voting members that respond, whether or not they have a leader.
+    pub fn reachable_voters(&self) -> usize {
+        self.voters().filter(|m| m.reachability == Reachability::Answering).count()
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &MemberView> {
+        self.members.iter().filter(|m| m.role == MemberRole::Voter)
+    }
+
+    /// Silence alone proves nothing: DNS, TLS or a firewall can hide a healthy cluster. A leader
+    /// steps down within seconds of losing its majority, so a member that has one is in a quorum.
+    fn quorum_is_lost(&self) -> bool {
+        let stopped = |m: &&MemberView| {
+            let inactive = m.unit.as_ref().is_some_and(|unit| matches!(unit.active.as_str(), "inactive" | "failed"));
+            m.silent() && inactive
+        };
+        let may_run = self.tolerance.voters.saturating_sub(self.voters().filter(stopped).count());
+        let leaderless = self.leader.is_none() && self.reachable_voters() > 0;
+        leaderless || may_run < self.tolerance.quorum || self.reachable_voters() == self.tolerance.voters
+    }
+
+    fn health_text(&self, reason: HealthReason) -> String {
+        let t = self.tolerance;
+        let votes = format!("{} of {} voters", t.healthy, t.voters);
+        match reason {
+            HealthReason::Healthy => format!("Healthy: {votes}, can lose {}", t.can_lose()),
+            HealthReason::NotPolled => "Not seen yet".to_owned(),
+            HealthReason::Unreachable => {
+                let error = self.voters().find_map(MemberView::connection_error);
+                format!("Unreachable: {}", error.unwrap_or_else(|| self.reachable_text()))
+            }
+            HealthReason::NoQuorum => {
+                let since = self.no_quorum_since.map(|at| format!(" since {}", &at.to_utc_text()[11..16]));
+                format!("No quorum{}: {}", since.unwrap_or_default(), self.reachable_text())
+            }
+            HealthReason::Electing => "Electing a leader".to_owned(),
+            HealthReason::Alarm => format!("Alarm: {}", self.alarms.first().map_or("", String::as_str)),
+            HealthReason::VoterDown if t.can_lose() == 0 => format!("At risk: {votes}, the next loss stops writes"),
+            HealthReason::VoterDown => format!("At risk: {votes}, can lose {}", t.can_lose()),
+            HealthReason::LearnerDown => {
+                let learner = self.members.iter().find(|m| m.reachability != Reachability::Answering);
+                format!("Learner {} is unreachable", learner.map_or("", |m| m.name.as_str()))
+            }
+            HealthReason::Unfenced => {
+                format!("Not fenced: {}; {votes}, can lose {}", self.unfenced.join(", "), t.can_lose())
+            }
+        }
+    }
+
+    /// For a cluster without quorum: "2 of 4 voters reachable, 3 needed".
+    pub fn reachable_text(&self) -> String {
+        let (reachable, t) = (self.reachable_voters(), self.tolerance);
+        let lack = if reachable < t.quorum { format!("{} needed", t.quorum) } else { "no leader elected".to_owned() };
+        format!("{reachable} of {} voters reachable, {lack}", t.voters)
+    }
+}
