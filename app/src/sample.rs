@@ -46,6 +46,8 @@ pub(crate) fn snapshot() -> Snapshot {
         encrypted: false,
         locked: false,
         refused: false,
+        alarms: None,
+        omits_v2_data: false,
         protected: true,
         problem: String::new(),
     }

@@ -179,6 +179,7 @@ async function downloading({ api, dataDir, token, pid, idle }, row) {
 
 /** Runs an operation that waits for a person, who presses at once; seconds until it was verified, and in all without the wait. */
 async function pressed(api, kind, params) {
+  const begun = performance.now();
   const id = await api.begin(kind, params);
   const rests = (state) => until(`${kind} is ${state}`, 900, async () => {
     const { summary } = await api.get(`/operations/${id}`);
@@ -189,10 +190,11 @@ async function pressed(api, kind, params) {
   const verified = (waiting.updated_at - waiting.started_at) / 1000;
   await api.post(`/operations/${id}/proceed`);
   const done = await rests("done");
+  const fromPlan = (performance.now() - begun) / 1000;
   const { log } = await api.get(`/operations/${id}`);
   const let_in = log.find((entry) => entry.kind === "proceeded").at;
   if (process.env.BENCH_LOG) console.log(log.map(({ at, kind, step }) => `${at - log[0].at} ms: ${kind} ${step ?? ""}`).join("\n"));
-  return { verified, whole: verified + (done.updated_at - let_in) / 1000 };
+  return { verified, fromPlan, whole: verified + (done.updated_at - let_in) / 1000 };
 }
 
 function byHand(name, ...args) {
@@ -244,7 +246,7 @@ async function rescuing() {
       await fill(`http://${addressOf(1)}:2379`, RESTORE_MB);
       await labAsync(["kill", ...lost]);
       try {
-        took.push((await pressed(api, "rescue_cluster", { cluster: id, unfenced: hosts.slice(1).map((host) => host.id) })).whole);
+        took.push((await pressed(api, "rescue_cluster", { cluster: id, unfenced: hosts.slice(1).map((host) => host.id) })).fromPlan);
         await api.healthy("bench", 1, 60);
       } finally {
         await labAsync(["start", ...lost]);
@@ -252,7 +254,7 @@ async function rescuing() {
     });
     console.log(`snapshots: rescue ${round} of ${ROUNDS}: ${took.at(-1).toFixed(2)} s`);
   }
-  return [{ name: `rescue of ${RESTORE_MB} MiB from 1 of 3`, unit: "s", value: median(took), samples: ROUNDS }];
+  return [{ name: `recovery of ${RESTORE_MB} MiB from 1 of 3, plan request to open`, unit: "s", value: median(took), samples: ROUNDS, goal: 15 }];
 }
 
 const rows = [];

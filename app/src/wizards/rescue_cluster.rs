@@ -199,6 +199,9 @@ impl Rescue {
         };
         let looking = self.looking.busy;
         let token = self.task.field("token");
+        let others = self.of(|found| found.membership.warnings().collect::<Vec<String>>());
+        let other_voter =
+            |text: String| view! { <div class="note tone-risk">{Icon::Risk.view()}<p>{text}</p></div> }.boxed();
         let read = move || self.read_at.get().map(time::ago);
         view! {
             <form class="form wizard" on:submit=submit>
@@ -209,6 +212,7 @@ impl Rescue {
                     </div>
                     <p class="muted">"Read from each data directory "{move || read()}", and again by itself while this page is open. The one that knows most comes first: by the last entry of its log, then by what its database has of it. Nothing was changed."</p>
                     <DataTable caption="Survivors" columns=&left::COLUMNS rows=self.of(left::rows)/>
+                    {move || others.get().into_iter().map(other_voter).collect_view()}
                 </section>
                 {ways::panel(self)}
                 {away::panel(self)}

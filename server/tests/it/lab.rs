@@ -2,6 +2,7 @@
 //! fail without it.
 
 mod adopt;
+mod back_to_back;
 mod bad_downloads;
 mod bad_hosts;
 mod bad_installs;
@@ -24,7 +25,9 @@ mod mirror;
 mod packages;
 mod read_only;
 mod rescue;
+mod rescue_membership;
 mod restore;
+mod restored_data;
 mod rotate_ssh_key;
 mod secrets;
 mod secured;

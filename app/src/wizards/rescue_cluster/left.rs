@@ -45,7 +45,7 @@ fn row(member: &Survivor, waits: bool) -> Row {
             name,
             Cell::Badge { tone, text },
             remains.map_or(Cell::Empty, |remains| Cell::text_or_dash(last(remains))),
-            number(remains.and_then(|remains| remains.commit)),
+            number(remains.and_then(Remains::committed)),
             number(remains.and_then(|remains| remains.consistent_index)),
             number(remains.and_then(|remains| remains.revision)),
             remains.map_or(Cell::Empty, |r| Cell::Number { value: r.bytes.0, text: format::bytes(r.bytes.0) }),
@@ -110,6 +110,7 @@ pub(super) mod tests {
             revision: Some(Wide(700)),
             etcd_cluster: "cafe".into(),
             db_problem: String::new(),
+            alarms: Vec::new(),
             db_bytes: Wide(1),
             bytes: Wide(2048),
         });

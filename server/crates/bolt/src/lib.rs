@@ -8,17 +8,19 @@
 //! older than both. Here the file lies on another machine or is on its way, has gigabytes, and some of its pages are wanted. The
 //! format is bbolt's version 2, unchanged since 2013: all of etcd 3.4 to 3.7 write it.
 
+mod alarms;
 mod head;
 mod page;
 mod streamed;
 mod tree;
 
+pub use alarms::Alarms;
 #[cfg(any(test, feature = "sample"))]
 pub use head::database;
 pub use head::{HEAD, needed};
 pub use page::{Line, revision_of};
 pub use streamed::{Shown, Streamed};
-pub use tree::{Said, said};
+pub use tree::{Said, members, said};
 
 /// Reads parts of one file.
 #[async_trait::async_trait]

@@ -7,6 +7,7 @@
 
 use crate::{
     HEAD,
+    alarms::{ALARMS, Alarms},
     head::newest,
     page::{
         BRANCH, Bucket, CLUSTER, ELEMENT, HEADER, KEYS, LEAF, Line, Meta, NOTES, Page, revision_of, size, u32_at,
@@ -32,6 +33,8 @@ pub struct Shown {
     pub revision: Option<u64>,
     /// The line of etcd that it is of. An older one does not start with it. None where it does not say.
     pub line: Option<Line>,
+    /// The alarms that are raised; none if they could not be read.
+    pub alarms: Option<Alarms>,
 }
 
 /// What a walk wants of a page.
@@ -106,6 +109,7 @@ struct Roots {
     keys: Option<Where<Option<u64>>>,
     notes: Option<Where<Notes>>,
     cluster: Option<Where<Notes>>,
+    alarms: Option<Alarms>,
 }
 
 #[derive(Clone, Copy)]
@@ -265,9 +269,9 @@ impl Streamed {
             let head = std::mem::take(&mut self.buffer);
             self.begin(&head);
         }
-        let Some(Roots { keys, notes, cluster }) = self.root else { return Shown::default() };
+        let Some(Roots { keys, notes, cluster, alarms }) = self.root else { return Shown::default() };
         let line = [notes, cluster].into_iter().filter_map(|bucket| self.noted(bucket?)?.line).max();
-        Shown { revision: self.revision(keys, notes), line }
+        Shown { revision: self.revision(keys, notes), line, alarms }
     }
 
     fn revision(&self, keys: Option<Where<Option<u64>>>, notes: Option<Where<Notes>>) -> Option<u64> {
@@ -316,7 +320,12 @@ fn roots(page: Page<'_>) -> Roots {
         Bucket::Root(root) => Where::Page(root),
         Bucket::Inline(bytes) => Where::Here(Page(bytes).last_key().and_then(revision_of)),
     });
-    Roots { keys, notes: notes(NOTES), cluster: notes(CLUSTER) }
+    // The bucket stays inline up to about 35 alarms.
+    let alarms = bucket(ALARMS).and_then(|bucket| match bucket {
+        Bucket::Root(_) => None,
+        Bucket::Inline(bytes) => Some(Alarms::read(Page(bytes))),
+    });
+    Roots { keys, notes: notes(NOTES), cluster: notes(CLUSTER), alarms }
 }
 
 #[cfg(test)]

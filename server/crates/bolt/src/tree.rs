@@ -3,6 +3,7 @@
 
 use crate::{
     Parts,
+    alarms::{ALARMS, Alarms},
     page::{BRANCH, Bucket, HEADER, IS_BUCKET, KEYS, LEAF, META, Meta, NOTES, Page, meta, revision_of},
 };
 
@@ -13,6 +14,10 @@ const PAGE_MOST: usize = 32 << 20;
 /// A tree of etcd's is four pages deep.
 pub(crate) const DEEPEST: usize = 24;
 
+const MEMBERS: &[u8] = b"members";
+/// Bounds the walk of a damaged `members` bucket.
+const MEMBER_PAGES: usize = 32;
+
 /// What a database says of itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Said {
@@ -20,6 +25,8 @@ pub struct Said {
     pub consistent_index: Option<u64>,
     /// Its newest revision.
     pub revision: Option<u64>,
+    /// The alarms that are raised.
+    pub alarms: Alarms,
 }
 
 /// Reads it.
@@ -37,7 +44,36 @@ pub async fn said(file: &impl Parts) -> Result<Said, String> {
     if let Some(keys) = tree.bucket(KEYS, None).await? {
         said.revision = Page(&keys).last_key().and_then(revision_of).max(said.revision);
     }
+    if let Some(alarms) = tree.bucket(ALARMS, None).await? {
+        said.alarms = Alarms::read(Page(&alarms));
+    }
     Ok(said)
+}
+
+/// The members that the database records, each as etcd's JSON document.
+///
+/// # Errors
+/// The file is not a database, or it is damaged.
+pub async fn members(file: &impl Parts) -> Result<Vec<Vec<u8>>, String> {
+    let tree = Tree::open(file).await?;
+    let root = tree.leaf(tree.root, Some(MEMBERS)).await?;
+    let mut pages = match Page(&root).found(MEMBERS).as_ref().and_then(Bucket::of) {
+        None => Vec::new(),
+        Some(Bucket::Inline(bytes)) => vec![bytes.to_vec()],
+        Some(Bucket::Root(id)) => vec![tree.page(id).await?],
+    };
+    let mut values = Vec::new();
+    for _ in 0..MEMBER_PAGES {
+        let Some(bytes) = pages.pop() else { return Ok(values) };
+        let page = Page(&bytes);
+        for i in 0..page.count().min(MEMBER_PAGES) {
+            match page.flags() {
+                BRANCH => pages.push(tree.page(page.branch(i).ok_or(DAMAGED)?.1).await?),
+                _ => values.push(page.leaf(i).ok_or(DAMAGED)?.2.to_vec()),
+            }
+        }
+    }
+    Err(DAMAGED.into())
 }
 
 struct Tree<'a, P> {

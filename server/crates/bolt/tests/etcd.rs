@@ -50,7 +50,7 @@ async fn told(bytes: Vec<u8>) -> Option<u64> {
     for chunk in [1, 1000, 4096, bytes.len()] {
         assert_eq!(streamed(&bytes, chunk), one, "in chunks of {chunk}");
     }
-    let Said { revision, consistent_index } = said(&Held(bytes)).await.expect("a database");
+    let Said { revision, consistent_index, .. } = said(&Held(bytes)).await.expect("a database");
     // One that nothing was written to yet may not say how far it has the log.
     assert!(consistent_index.is_some() || one.is_none_or(|revision| revision == 1), "{one:?}");
     assert_eq!(revision, one);

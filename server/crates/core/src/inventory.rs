@@ -122,6 +122,15 @@ impl Inventory for ConsoleInventory {
         self.recorded(id).await
     }
 
+    async fn refresh_status(&self, id: &ClusterId) {
+        let Ok(runtime) = self.0.runtime() else { return };
+        runtime.live.synchronize(id).await;
+        let view = runtime.live.view(id);
+        if let Some(revision) = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision)) {
+            self.0.await_index(id, revision).await;
+        }
+    }
+
     async fn record_quota(&self, id: &ClusterId, quota: Wide) -> Result<(), String> {
         let mut tx = self.0.0.store.begin().await.map_err(words)?;
         tx.set_cluster_quota(id, quota).await.map_err(words)?;
@@ -133,6 +142,8 @@ impl Inventory for ConsoleInventory {
         let mut tx = self.0.0.store.begin().await.map_err(words)?;
         tx.set_cluster_token(id, token).await.map_err(words)?;
         tx.commit().await.map_err(words)?;
+        // A new token means restored data, which the key index would notice only at its next reconnection.
+        self.0.runtime().map_err(words)?.keys.forget(id);
         self.recorded(id).await
     }
 
@@ -202,7 +213,8 @@ impl Inventory for ConsoleInventory {
         let client = engine.planner().client(cluster, found).await?;
         let read = match content(&client, revision).await {
             // Whoever compacts its history leaves nothing older to be compared than what is there now.
-            Err(error) if error.is_compacted() => content(&client, None).await,
+            // etcdutl bumps from the last stored key, so a restored cluster can also start below `revision`.
+            Err(error) if error.is_compacted() || error.is_ahead() => content(&client, None).await,
             read => read,
         };
         Ok(read.map_err(|error| error.to_string())?.content)

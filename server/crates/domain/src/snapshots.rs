@@ -18,7 +18,10 @@ pub use opened::{OpenedSnapshot, OpeningPhase, TakeKeys};
 pub use restore::{Bump, RescueParams, RescueWay, RestoreInPlaceParams, RestoreNewParams, ReturnParams};
 pub use retention::{Kept, Retention};
 pub use schedule::{NewSchedule, NextRun, Schedule};
-pub use survivors::{LogEnd, LogPosition, Presence, Remains, Survivor, Survivors, WayOut, comes_back, rank, ways_out};
+pub use survivors::{
+    LogEnd, LogPosition, MembershipDifference, Presence, Remains, Survivor, Survivors, WayOut, comes_back, rank,
+    ways_out,
+};
 pub use vault::{NewVault, Vault, VaultPlace};
 
 use crate::{
@@ -28,6 +31,10 @@ use crate::{
     wide::Wide,
 };
 use serde::{Deserialize, Serialize};
+
+/// The warning for a cluster that has keys in the v2 store.
+pub const V2_OMITTED: &str = "The cluster has etcd v2 data, which snapshots, restores and quorum recovery do not preserve. \
+    Move its clients to the v3 API (Patroni: the etcd3 section).";
 
 /// How far a snapshot is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -134,6 +141,12 @@ pub struct Snapshot {
     pub sha256: String,
     /// Whether etcd's own digest at its end was there and right; none where it is missing, as in a copied database.
     pub sealed_by_etcd: Option<bool>,
+    /// The etcd alarms (`NOSPACE`, `CORRUPT`) that a cluster restored from it inherits; null if they are unknown.
+    #[serde(default)]
+    pub alarms: Option<Vec<String>>,
+    /// The member had keys in the v2 store. Snapshots contain v3 data only.
+    #[serde(default)]
+    pub omits_v2_data: bool,
     /// What is in it, once that was gone through.
     pub content: Option<Content>,
     /// Bytes in the vault are encrypted.

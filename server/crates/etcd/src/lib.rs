@@ -15,6 +15,7 @@ mod kv;
 mod leases;
 mod line;
 mod log_line;
+mod maintenance;
 mod members;
 mod membership;
 mod patroni;

@@ -91,6 +91,9 @@ pub trait Inventory: Send + Sync {
     /// In words.
     async fn record_members(&self, id: &ClusterId, members: &[ClusterMemberRecord]) -> Result<(), String>;
 
+    /// Returns when the status that the console shows for a cluster reflects all changes so far.
+    async fn refresh_status(&self, _id: &ClusterId) {}
+
     /// Notes the quota of a cluster.
     ///
     /// # Errors

@@ -244,6 +244,15 @@ pub enum Effect {
         /// The key.
         key: String,
     },
+    /// Disarms the alarms that restored data brought along. A database near its quota is compacted and defragmented first.
+    ClearAlarms {
+        /// The cluster, which serves no clients yet.
+        cluster: ClusterTarget,
+        /// The smallest backend quota of its members, in bytes.
+        quota: Wide,
+        /// Whether a CORRUPT alarm may be disarmed; otherwise it fails the step.
+        corrupt: bool,
+    },
     /// Who is in the cluster or who leads it changes: looked at first, judged by the rules of quorum right before, asked for
     /// again while etcd refuses for what passes by itself, and seen in the confirmed list afterwards.
     Member {
@@ -369,6 +378,9 @@ pub enum Condition {
     NoQuorum {
         /// The cluster.
         cluster: ClusterTarget,
+        /// Names of members that the user declared off. They are probed with a short timeout.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        off: Vec<String>,
     },
     /// A member says of itself that it leads; one that is silent does not.
     Leads {

@@ -314,6 +314,9 @@ impl Engine {
         self.log(&row.id, number, LogKind::Started, "").await?;
         let lanes = &plan.steps[number].lanes;
         let result = self.run_lanes(row, number, lanes, Work::forward).await;
+        if result.is_ok() && number + 1 == plan.steps.len() {
+            self.refresh_status(row).await;
+        }
         let progress = match result {
             Ok(()) => self.log(&row.id, number, LogKind::Succeeded, "").await?,
             Err(Unended::Cancelled) => self.log(&row.id, number, LogKind::Cancelled, WITHIN).await?,
@@ -331,11 +334,21 @@ impl Engine {
         self.log(&row.id, number, LogKind::UndoStarted, "").await?;
         let lanes = &plan.steps[number].lanes;
         let result = self.run_lanes(row, number, lanes, Work::back).await;
+        if result.is_ok() && number == 0 {
+            self.refresh_status(row).await;
+        }
         let progress = match result {
             Ok(()) => self.log(&row.id, number, LogKind::UndoFinished, "").await?,
             Err(why) => self.log(&row.id, number, LogKind::UndoFailed, &why.to_string()).await?,
         };
         Ok(if progress.state.active() { Pass::Again } else { Pass::Rests })
+    }
+
+    /// Called before the last log entry, so that a client that sees the operation end also sees its result.
+    async fn refresh_status(&self, row: &OperationRow) {
+        if let Some(cluster) = &row.cluster {
+            self.0.planner.inventory.refresh_status(cluster).await;
+        }
     }
 
     async fn progress(&self, row: &OperationRow) -> Result<Progress, OperationError> {

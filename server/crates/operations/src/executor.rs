@@ -17,6 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+mod alarm_calls;
 mod etcd_calls;
 mod failure;
 mod jobs;
@@ -216,6 +217,9 @@ impl Executor {
             },
             Effect::Wait { condition, deadline_seconds } => self.wait(place, condition, *deadline_seconds).await,
             Effect::Canary { cluster, key } => self.canary(place, cluster, key).await,
+            Effect::ClearAlarms { cluster, quota, corrupt } => {
+                self.clear_alarms(place, cluster, quota.0, *corrupt).await
+            }
             Effect::Keys { cluster, call } => self.keys_call(place, cluster, call).await,
             Effect::Snapshot(work) => self.snapshot_work(place, work).await,
             Effect::SshKey(work) => {
@@ -304,7 +308,9 @@ impl Executor {
             Condition::CaughtUp { cluster, member, entries } => {
                 return Ok(self.caught_up(cluster, member, *entries).await);
             }
-            Condition::NoQuorum { cluster } => return Ok(self.no_quorum(cluster).await),
+            Condition::NoQuorum { cluster, off } => {
+                return Ok(self.planner.probe_quorum(cluster, off).await.majority.map_or(Ok(()), Err));
+            }
             Condition::Leads { cluster, member } => return Ok(self.leads(cluster, member).await),
             Condition::CanStop { cluster, member } => return Ok(self.can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {

@@ -18,6 +18,7 @@ pub mod observe;
 mod patroni;
 pub mod plan;
 mod provision;
+mod quorum_probe;
 pub mod recovery;
 pub mod render;
 mod restoring;

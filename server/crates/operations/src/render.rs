@@ -91,6 +91,12 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
                 cluster.members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ")
             ),
         },
+        Effect::ClearAlarms { corrupt, .. } => EffectView::Etcd {
+            call: format!(
+                "alarm disarm  # {}; compact and defrag first if the database is near its quota",
+                if *corrupt { "NOSPACE and CORRUPT" } else { "NOSPACE only" }
+            ),
+        },
         Effect::Keys { call, .. } => EffectView::Etcd { call: call.words() },
         Effect::Member { call, .. } => EffectView::Etcd { call: call.words() },
         Effect::Snapshot(work) => snapshot_view(work, host),
@@ -167,7 +173,7 @@ pub fn condition_words(condition: &Condition) -> String {
                 content.digest
             )
         }
-        Condition::NoQuorum { cluster } => {
+        Condition::NoQuorum { cluster, .. } => {
             format!("no majority of the {} members of {} answers", cluster.members.len(), cluster.name)
         }
         Condition::Leads { member, .. } => format!("{} leads", member.name),

@@ -1,13 +1,17 @@
 //! What restores share before they change anything: which snapshot, whether these hosts can read it, how revisions go on.
 //! Invariant: looks only; what forbids a restore is a failed check with its reason.
 
+mod alarms;
+
+pub(crate) use alarms::{Inherited, smallest_quota};
+
 use crate::{context::Planner, effect::SnapshotRef, error::PlanError};
 use quorate_domain::{
     ClusterId, SnapshotId,
     cluster::ClusterRecord,
     operation::thousands,
     plan::{Check, Verdict},
-    snapshots::{Bump, Snapshot, reckon_bump},
+    snapshots::{Bump, Snapshot, V2_OMITTED, reckon_bump},
     version::Version,
     wide::Wide,
     words::counted,
@@ -93,7 +97,13 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
             "After the restore only agreement is checked; check its content first to have each key held against it",
         ),
     };
-    vec![good, seal, content]
+    let v2 = snapshot.omits_v2_data.then(|| v2_check(name, "the snapshot does not contain the cluster's v2 keys"));
+    [good, seal, content].into_iter().chain(v2).collect()
+}
+
+/// Warns that keys in the v2 store are not preserved.
+pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {
+    Check::new("v2_data", subject, Verdict::Warn, finding, V2_OMITTED)
 }
 
 /// Why etcd of this version does not start with the snapshot, in words; none if it does, or nobody knows.
@@ -134,19 +144,31 @@ pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, b
 }
 
 /// Whether there is room where the data lies: for the old database, for the one that is brought and the one that is restored.
-pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: u64) -> Check {
+pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: Option<u64>) -> Check {
     let needed = (snapshot.bytes.0.saturating_mul(5) / 2).saturating_add(LOG_BYTES);
-    let verdict = if free >= needed { Verdict::Pass } else { Verdict::Fail };
-    let answer = format!("{} MiB free, {} needed", free >> 20, needed >> 20);
-    Check::new("disk", subject, verdict, answer, "Make room where the data lies: old data stays beside the new")
+    data_disk_check(subject, needed, free)
+}
+
+/// Whether the data directory has `needed` bytes free.
+pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> Check {
+    let (verdict, answer) = space(needed, free, "the data directory");
+    Check::new("disk", subject, verdict, answer, "Free disk space: the old data is kept beside the restored data")
 }
 
 /// Whether a host has room for so many bytes where they lie before root puts them beside the data.
-pub(crate) fn staging_check(subject: &str, bytes: u64, free: u64) -> Check {
-    let verdict = if free >= bytes { Verdict::Pass } else { Verdict::Fail };
-    let answer = format!("{} MiB free in {STAGING}, {} needed", free >> 20, bytes.div_ceil(1 << 20));
-    let advice = "Make room there, or mount a larger disk: what is brought to a host lies there first";
-    Check::new("staging_disk", subject, verdict, answer, advice)
+pub(crate) fn staging_check(subject: &str, bytes: u64, free: Option<u64>) -> Check {
+    let (verdict, answer) = space(bytes, free, STAGING);
+    Check::new("staging_disk", subject, verdict, answer, "Free disk space: files are uploaded to this directory first")
+}
+
+/// Unknown free space is only a warning, so that it cannot block a restore in an outage.
+fn space(needed: u64, free: Option<u64>, place: &str) -> (Verdict, String) {
+    let needed_mib = needed.div_ceil(1 << 20);
+    let Some(free) = free else {
+        return (Verdict::Warn, format!("could not measure the free space in {place}; {needed_mib} MiB needed"));
+    };
+    let verdict = if free >= needed { Verdict::Pass } else { Verdict::Fail };
+    (verdict, format!("{} MiB free in {place}, {needed_mib} needed", free >> 20))
 }
 
 /// How revisions go on, and why, in words.
@@ -229,6 +251,8 @@ pub(crate) mod tests {
             encrypted: false,
             locked: false,
             refused: false,
+            alarms: None,
+            omits_v2_data: false,
             protected: false,
             problem: String::new(),
         }
@@ -267,6 +291,13 @@ pub(crate) mod tests {
         }
         let copied = Snapshot { sealed_by_etcd: None, content: None, ..sample() };
         assert_eq!(verdicts(&copied), [Verdict::Pass, Verdict::Warn, Verdict::Warn]);
+    }
+
+    #[test]
+    fn unknown_free_space_is_not_zero() {
+        let check = disk_check("lab1", &sample(), None);
+        assert!(check.verdict == Verdict::Warn && check.answer.starts_with("could not measure"), "{check:?}");
+        assert_eq!(disk_check("lab1", &sample(), Some(0)).verdict, Verdict::Fail);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use quorate_domain::{
 };
 use std::fmt::Write as _;
 
+mod alarms;
 mod etcdctl;
 mod left;
 mod members;
@@ -194,6 +195,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
             condition_script(login, condition)
         ),
         Effect::Canary { cluster, key } => canary_script(login, cluster, key),
+        Effect::ClearAlarms { cluster, quota, corrupt } => alarms::clear(logins, login, cluster, quota.0, *corrupt),
         Effect::Member { cluster, call, deadline_seconds } => members::call(login, cluster, call, *deadline_seconds),
         Effect::Keys { cluster, call } => by_hand(cluster, call),
         Effect::Snapshot(work) => snapshots::work(logins, login, work),
@@ -263,7 +265,7 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
         Condition::ContentIs { cluster, member, content, revision } => {
             members::content(login, cluster, member, content, *revision)
         }
-        Condition::NoQuorum { cluster } => etcdctl::no_quorum(login, cluster),
+        Condition::NoQuorum { cluster, .. } => etcdctl::no_quorum(login, cluster),
         Condition::Leads { member, .. } => members::leads(login, member),
         Condition::CanStop { cluster, member } => members::healthy(login, cluster, |m| m.name != member.name),
         Condition::CaughtUp { cluster, member, entries } => members::caught_up(login, cluster, member, *entries),
@@ -271,9 +273,9 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
 }
 
 fn canary_script(login: &Login, cluster: &ClusterTarget, key: &str) -> String {
-    let endpoints = cluster.endpoints();
+    let endpoints = members::endpoints(cluster);
     let mut lines = vec![ctl(login, &["--endpoints", &endpoints, "put", key, "canary"])];
-    for member in &cluster.members {
+    for member in cluster.members.iter().filter(|member| !member.loopback) {
         let get = ctl(login, &["--endpoints", &member.client_url, "get", "--print-value-only", key]);
         lines.push(format!("{get} | grep -qx canary"));
     }

@@ -37,6 +37,7 @@ macro_rules! select {
         sqlx::query(concat!(
             "SELECT id, vault, cluster, cluster_name, name, state, at, actor, origin, member, etcd_cluster, version, revision,
                  bytes, expected, sha256, sealed_by_etcd, content, encrypted, refused, protected, problem,
+                 alarms, omits_v2_data,
                  iif(cluster IS NULL, of_cluster, NULL) AS roles_of,
                  encrypted AND (SELECT v.identity IS NULL FROM vaults v WHERE v.id = snapshots.vault) AS locked
              FROM snapshots ",
@@ -49,6 +50,7 @@ fn snapshot(row: &SqliteRow) -> Result<Snapshot> {
     let wide = |number: i64| Wide(u64::try_from(number).unwrap_or_default());
     let state: String = row.cell("state")?;
     let content: Option<String> = row.cell("content")?;
+    let alarms: Option<String> = row.cell("alarms")?;
     Ok(Snapshot {
         id: row.parsed("id")?,
         vault: row.parsed("vault")?,
@@ -68,6 +70,8 @@ fn snapshot(row: &SqliteRow) -> Result<Snapshot> {
         expected: wide(row.cell("expected")?),
         sha256: row.cell("sha256")?,
         sealed_by_etcd: row.cell("sealed_by_etcd")?,
+        alarms: alarms.map(|text| cells::from_json("alarms", &text)).transpose()?,
+        omits_v2_data: row.cell("omits_v2_data")?,
         content: content.map(|text| cells::from_json("content", &text)).transpose()?,
         encrypted: row.cell("encrypted")?,
         locked: row.cell("locked")?,
@@ -75,6 +79,10 @@ fn snapshot(row: &SqliteRow) -> Result<Snapshot> {
         protected: row.cell("protected")?,
         problem: row.cell("problem")?,
     })
+}
+
+fn alarms(snapshot: &Snapshot) -> Option<String> {
+    snapshot.alarms.clone().map(|names| serde_json::Value::from(names).to_string())
 }
 
 fn number(wide: Wide) -> i64 {
@@ -225,9 +233,9 @@ impl Tx {
     pub async fn insert_snapshot(&mut self, new: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO snapshots (id, vault, cluster, of_cluster, cluster_name, name, state, at, actor, origin, member,
-                 etcd_cluster, version, revision, bytes, expected, sha256, sealed_by_etcd, content, encrypted, refused,
-                 protected, problem)
-             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+                 etcd_cluster, version, revision, bytes, expected, sha256, sealed_by_etcd, alarms, omits_v2_data,
+                 content, encrypted, refused, protected, problem)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         )
         .bind(new.id.as_str())
         .bind(new.vault.as_str())
@@ -247,6 +255,8 @@ impl Tx {
         .bind(number(new.expected))
         .bind(new.sha256.clone())
         .bind(new.sealed_by_etcd)
+        .bind(alarms(new))
+        .bind(new.omits_v2_data)
         .bind(content(new.content.as_ref())?)
         .bind(new.encrypted)
         .bind(new.refused)
@@ -281,13 +291,16 @@ impl Tx {
     pub async fn end_snapshot(&mut self, good: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, sha256 = ?,
-                 sealed_by_etcd = ?, encrypted = ?, problem = ? WHERE id = ? AND state = 'taking'",
+                 sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, encrypted = ?, problem = ?
+             WHERE id = ? AND state = 'taking'",
         )
         .bind(good.version.map(|version| version.to_string()))
         .bind(good.revision.map(number))
         .bind(number(good.bytes))
         .bind(good.sha256.clone())
         .bind(good.sealed_by_etcd)
+        .bind(alarms(good))
+        .bind(good.omits_v2_data)
         .bind(good.encrypted)
         .bind(good.problem.clone())
         .bind(good.id.as_str());
@@ -312,7 +325,8 @@ impl Tx {
     pub async fn revive_snapshot(&mut self, good: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, expected = ?,
-                 sha256 = ?, sealed_by_etcd = ?, refused = 0, problem = '' WHERE id = ? AND state = 'failed'",
+                 sha256 = ?, sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, refused = 0, problem = ''
+             WHERE id = ? AND state = 'failed'",
         )
         .bind(good.version.map(|version| version.to_string()))
         .bind(good.revision.map(number))
@@ -320,6 +334,8 @@ impl Tx {
         .bind(number(good.expected))
         .bind(good.sha256.clone())
         .bind(good.sealed_by_etcd)
+        .bind(alarms(good))
+        .bind(good.omits_v2_data)
         .bind(good.id.as_str());
         self.change_snapshot(query, &good.id).await
     }

@@ -35,6 +35,8 @@ pub struct Digested {
     pub revision: Option<u64>,
     /// The line of etcd that it is of, as its first release: `3.6.0`. None where it does not say.
     pub line: Option<Version>,
+    /// The alarms that a database records; none if they could not be read.
+    pub alarms: Option<Vec<String>>,
 }
 
 impl Digested {
@@ -156,9 +158,9 @@ impl Digests {
         };
         self.hash.update(&self.tail);
         let (bytes, sha256) = (self.bytes, hex::encode(self.hash.finalize()));
-        let Shown { revision, line } = self.pages.shown();
+        let Shown { revision, line, alarms } = self.pages.shown();
         let line = line.map(|(major, minor)| Version::new(major, minor, 0));
-        Ok(Digested { bytes, sha256, sealed_by_etcd, revision, line })
+        Ok(Digested { bytes, sha256, sealed_by_etcd, revision, line, alarms: alarms.map(bolt::Alarms::names) })
     }
 
     /// Whether etcd's digest is there and right; none if it is missing.
@@ -207,10 +209,18 @@ mod tests {
             sealed_by_etcd: Some(true),
             revision: None,
             line: None,
+            alarms: None,
         };
         assert_eq!(digested(Shape::Snapshot, &sealed, 1000), Ok(right.clone()));
         assert_eq!(digested(Shape::Database, &sealed, 1000), Ok(right));
-        let copied = Digested { bytes: 3 * 4096, sha256: of(&plain), sealed_by_etcd: None, revision: None, line: None };
+        let copied = Digested {
+            bytes: 3 * 4096,
+            sha256: of(&plain),
+            sealed_by_etcd: None,
+            revision: None,
+            line: None,
+            alarms: None,
+        };
         assert_eq!(digested(Shape::Database, &plain, 1000), Ok(copied));
         assert_eq!(digested(Shape::Snapshot, &plain, 1000), Err(Damage::NoSeal));
     }

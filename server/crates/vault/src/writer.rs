@@ -42,14 +42,16 @@ pub struct Written {
     pub revision: Option<u64>,
     /// The line of etcd that a database is of, as its first release: `3.6.0`. None where its pages do not tell, and of what is none.
     pub line: Option<Version>,
+    /// The alarms that a database records; none if they could not be read.
+    pub alarms: Option<Vec<String>>,
     /// Bytes in the vault: more than those of the content where it is encrypted.
     pub stored: u64,
 }
 
 impl Written {
     pub(crate) fn new(digested: Digested, stored: u64) -> Self {
-        let Digested { bytes, sha256, sealed_by_etcd, revision, line } = digested;
-        Self { bytes, sha256, sealed_by_etcd, revision, line, stored }
+        let Digested { bytes, sha256, sealed_by_etcd, revision, line, alarms } = digested;
+        Self { bytes, sha256, sealed_by_etcd, revision, line, alarms, stored }
     }
 }
 

@@ -23,7 +23,12 @@ impl Cluster {
 
     /// `members` of a site's hosts carry it; the others are spare.
     pub(super) async fn in_site(site: Site, members: usize) -> Self {
-        let mut params = site.install_params("demo");
+        let params = site.install_params("demo");
+        Self::install(site, members, params).await
+    }
+
+    /// Installs the first `members` of the members in `params`.
+    pub(super) async fn install(site: Site, members: usize, mut params: Value) -> Self {
         params["members"].as_array_mut().expect("members").truncate(members);
         let operation = site.app.start_operation("install_cluster", params).await;
         site.app.done(&operation, PATIENCE).await;
@@ -104,6 +109,11 @@ impl Cluster {
 
     pub(super) async fn plan(&self, kind: &str, params: Value) -> Value {
         self.site.app.post("/plans", json!({"kind": kind, "params": params})).await
+    }
+
+    /// Runs a script on the first host.
+    pub(super) async fn on_first(&self, script: &str) -> String {
+        self.site.lab.exec(&self.site.lab.hosts()[0], script).await
     }
 
     /// `initial-cluster` of each of `hosts` names exactly them.

@@ -7,7 +7,7 @@ use crate::{
     format, routes,
 };
 use leptos::prelude::*;
-use quorate_domain::snapshots::{Origin, Snapshot, Vault, VaultPlace};
+use quorate_domain::snapshots::{Origin, Snapshot, V2_OMITTED, Vault, VaultPlace};
 
 /// `12 MiB of 40 MiB`.
 pub(super) fn progress_words(snapshot: &Snapshot) -> String {
@@ -72,6 +72,13 @@ fn seal_words(snapshot: &Snapshot) -> &'static str {
     }
 }
 
+/// What a restore from this snapshot would inherit or lack.
+fn caveats(snapshot: &Snapshot) -> impl Iterator<Item = String> {
+    let alarm = |name| format!("Taken during a {name} alarm. The restore plan shows how the alarm is cleared.");
+    let v2 = snapshot.omits_v2_data.then(|| V2_OMITTED.to_owned());
+    snapshot.alarms.iter().flatten().map(alarm).chain(v2)
+}
+
 /// How it is known to be whole, and what is in it.
 pub(super) fn proof(snapshot: &Snapshot) -> AnyView {
     let id = |text: &str| if text.is_empty() { Cell::Empty } else { Cell::Id(text.to_owned()) };
@@ -87,8 +94,12 @@ pub(super) fn proof(snapshot: &Snapshot) -> AnyView {
             if snapshot.is_good() { ("note tone-risk", Icon::Risk) } else { ("note tone-bad", Icon::Bad) };
         view! { <div class=class>{icon.view()}<p>{snapshot.problem.clone()}</p></div> }.boxed()
     });
+    let caveats = caveats(snapshot)
+        .map(|text| view! { <div class="note tone-risk">{Icon::Risk.view()}<p>{text}</p></div> }.boxed())
+        .collect_view();
     view! {
         {problem}
+        {caveats}
         {fact_list(facts)}
         <p class="muted snapshot-proof">
             "The keys’ digest is reckoned over each key, its value and its revision in a throw-away etcd. A restore is held against it on every member before anybody is let in."

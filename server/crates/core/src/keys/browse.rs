@@ -78,7 +78,7 @@ impl Console {
     }
 
     /// Lets the index of a cluster, if there is one, come to `revision`, so that whoever wrote sees it in the next page.
-    pub(super) async fn await_index(&self, cluster: &ClusterId, revision: Wide) {
+    pub(crate) async fn await_index(&self, cluster: &ClusterId, revision: Wide) {
         let keeper = self.runtime().ok().and_then(|runtime| runtime.keys.indexes.peek(cluster));
         if let Some(keeper) = keeper {
             keeper.reached(revision.0, OWN_CHANGE).await;

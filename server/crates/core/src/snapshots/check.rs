@@ -123,5 +123,6 @@ async fn look(row: &Snapshot, place: &Place) -> Result<Snapshot, VaultError> {
     };
     let written = place.verify(&row.name, &known.sha256).await?;
     let bytes = Wide(written.bytes);
-    Ok(Snapshot { id: row.id.clone(), state: SnapshotState::Good, bytes, expected: bytes, ..known })
+    let alarms = written.alarms.or_else(|| known.alarms.clone());
+    Ok(Snapshot { id: row.id.clone(), state: SnapshotState::Good, bytes, expected: bytes, alarms, ..known })
 }

@@ -1,10 +1,7 @@
 //! Which member a snapshot is taken from. Invariant: pure; a voter that answers and follows the leader in the newest term, without
-//! an alarm of its own; a follower that is caught up before the leader, whose disk has enough to do; never a learner.
+//! a CORRUPT alarm of its own; a follower that is caught up before the leader, whose disk has enough to do; never a learner.
 
-use quorate_domain::{
-    MemberId,
-    cluster::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
-};
+use quorate_domain::cluster::{ClusterView, MemberRole, MemberStatus, MemberView, NOSPACE, Reachability};
 use quorate_etcd::alarms;
 
 /// A follower this many entries behind the leader is caught up, as far as a snapshot goes: what comes in while one is begun.
@@ -62,15 +59,12 @@ fn unfit(view: &ClusterView, member: &MemberView, term: u64) -> Option<String> {
     if status.leader != view.leader || status.raft_term.0 < term {
         return Some("it is cut off from the others".into());
     }
-    if let Some(alarm) = own_alarm(member.id, status) {
-        return Some(format!("it raised the alarm {alarm}"));
+    // NOSPACE does not affect the data, and a backup is wanted most before space is reclaimed.
+    if alarms(&status.errors).iter().any(|alarm| alarm.member == member.id && alarm.name != NOSPACE) {
+        return Some("it has a CORRUPT alarm".into());
     }
     let behind = view.lag(member).unwrap_or(u64::MAX);
     (behind > CAUGHT_UP).then(|| format!("it is {behind} entries behind"))
-}
-
-fn own_alarm(id: MemberId, status: &MemberStatus) -> Option<String> {
-    alarms(&status.errors).into_iter().find(|alarm| alarm.member == id).map(|alarm| alarm.name)
 }
 
 #[cfg(test)]
@@ -102,13 +96,15 @@ mod tests {
         let learner = MemberView { role: MemberRole::Learner, ..member(2, 10_000) };
         let cut_off = changed(member(3, 10_000), |status| status.leader = None);
         let old = changed(member(4, 10_000), |status| status.raft_term = Wide(1));
-        let full = changed(member(5, 10_000), |status| status.errors = vec!["memberID:5 alarm:NOSPACE ".into()]);
-        let told_of = changed(member(6, 10_000), |status| status.errors = vec!["memberID:5 alarm:NOSPACE ".into()]);
+        let full = changed(member(5, 10_000), |status| status.errors = vec!["memberID:5 alarm:CORRUPT ".into()]);
+        let told_of = changed(member(6, 10_000), |status| status.errors = vec!["memberID:5 alarm:CORRUPT ".into()]);
         let mut silent = member(7, 10_000);
         silent.reachability = Reachability::Unreachable { since: Timestamp(1), reason: "connection refused".into() };
         assert_eq!(order(&view(vec![member(1, 10_000), learner, cut_off, old, full.clone(), told_of, silent])), [6, 1]);
         let nobody = candidates(&view(vec![full])).expect_err("nobody");
-        assert!(nobody.contains("m5: it raised the alarm NOSPACE"), "{nobody}");
+        assert!(nobody.contains("m5: it has a CORRUPT alarm"), "{nobody}");
+        let no_space = changed(member(1, 10_000), |status| status.errors = vec!["memberID:1 alarm:NOSPACE ".into()]);
+        assert_eq!(order(&view(vec![no_space])), [1]);
     }
 
     #[test]

@@ -29,6 +29,7 @@ pub(super) struct Source {
     member: String,
     etcd_cluster: String,
     version: Option<Version>,
+    has_v2_keys: bool,
 }
 
 impl Source {
@@ -42,6 +43,7 @@ impl Source {
         snapshot.member.clone_from(&self.member);
         snapshot.etcd_cluster.clone_from(&self.etcd_cluster);
         snapshot.version = self.version;
+        snapshot.omits_v2_data = self.has_v2_keys;
         snapshot.expected = Wide(self.bytes());
     }
 }
@@ -84,6 +86,7 @@ impl Console {
         if status.is_learner {
             return Err("it only learns".into());
         }
+        let has_v2_keys = client.has_v2_keys().await;
         let mut stream = client.snapshot(BEGIN).await.map_err(|error| error.to_string())?;
         let first = stream.next(CHUNK).await.map_err(|error| error.to_string())?;
         let first = first.ok_or("it sent nothing")?;
@@ -93,6 +96,7 @@ impl Console {
             member: member.name.clone(),
             etcd_cluster: format!("{:x}", status.cluster_id),
             version: status.status.version.parse().ok(),
+            has_v2_keys,
         })
     }
 

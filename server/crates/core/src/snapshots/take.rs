@@ -322,6 +322,7 @@ impl Console {
         snapshot.bytes = Wide(written.bytes);
         snapshot.sha256 = written.sha256;
         snapshot.sealed_by_etcd = written.sealed_by_etcd;
+        snapshot.alarms = written.alarms;
         snapshot.revision = written.revision.map(Wide);
         // A member that does not tell its version still writes down its line.
         snapshot.version = snapshot.version.or(written.line);

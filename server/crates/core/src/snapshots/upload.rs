@@ -150,6 +150,7 @@ impl Console {
         snapshot.expected = snapshot.bytes;
         snapshot.sha256 = written.sha256;
         snapshot.sealed_by_etcd = written.sealed_by_etcd;
+        snapshot.alarms = written.alarms;
         snapshot.revision = written.revision.map(Wide);
         snapshot.version = written.line;
         snapshot.state = SnapshotState::Good;

@@ -90,6 +90,8 @@ impl Bench {
             encrypted: false,
             locked: false,
             refused: false,
+            alarms: None,
+            omits_v2_data: false,
             protected: false,
             problem: String::new(),
         };

@@ -169,6 +169,8 @@ async fn rest(store: &Store, vault: &VaultId) {
         encrypted: false,
         locked: false,
         refused: false,
+        alarms: None,
+        omits_v2_data: false,
         protected: false,
         problem: String::new(),
     };

@@ -145,6 +145,8 @@ mod tests {
             encrypted: false,
             locked: false,
             refused: false,
+            alarms: None,
+            omits_v2_data: false,
             protected: false,
             problem: if state == SnapshotState::Failed { "the disk is full".into() } else { String::new() },
         }

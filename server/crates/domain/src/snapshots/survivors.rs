@@ -78,6 +78,9 @@ pub struct Remains {
     pub etcd_cluster: String,
     /// Why the database was not read, in words; empty if it was.
     pub db_problem: String,
+    /// The etcd alarms that its database records.
+    #[serde(default)]
+    pub alarms: Vec<String>,
     /// Bytes of the database's file.
     pub db_bytes: Wide,
     /// Bytes of everything: database, snapshots and log.
@@ -88,6 +91,11 @@ impl Remains {
     /// Whether an etcd can open it, log and all.
     pub fn opens(&self) -> bool {
         self.log_end != LogEnd::Damaged && self.last.is_some() && self.db_problem.is_empty()
+    }
+
+    /// The highest index known to be committed. etcd records the commit index lazily, so the database can be ahead of it.
+    pub fn committed(&self) -> Option<Wide> {
+        self.commit.max(self.consistent_index)
     }
 
     /// About the revision that it reaches with its log; never less than that, because no entry of the log makes more than one.
@@ -180,6 +188,28 @@ pub struct WayOut {
     pub refused: String,
 }
 
+/// How etcd's member list differs from the members in the console's inventory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct MembershipDifference {
+    /// Names of inventory members that do not vote: learners and removed members.
+    pub non_voters: Vec<String>,
+    /// Peer URLs of voting members that are not in the inventory, such as one that was added but never started.
+    pub other_voters: Vec<String>,
+}
+
+impl MembershipDifference {
+    /// A warning about each voter that is not in the inventory.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.other_voters.iter().map(|url| {
+            format!(
+                "The voting member {url} was added outside the console and counts toward quorum. Starting it can restore quorum \
+                 without data loss. Recovery removes it from the cluster but cannot fence it: make sure that it stays stopped."
+            )
+        })
+    }
+}
+
 /// A cluster without quorum, looked at.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -190,6 +220,9 @@ pub struct Survivors {
     pub members: Vec<Survivor>,
     /// A majority can come back without a rescue: what to do for it, in words.
     pub comes_back: Option<String>,
+    /// How the real membership differs from `members`.
+    #[serde(default)]
+    pub membership: MembershipDifference,
     /// Ways out, the one that loses least first.
     pub ways: Vec<WayOut>,
 }
@@ -206,13 +239,14 @@ pub fn rank(members: &mut [Survivor]) {
 
 /// What brings a majority back, in words; none if nothing that is reached does. Hosts that are `left_out` for want of their disk do not
 /// count.
-pub fn comes_back(members: &[Survivor], left_out: &[HostId]) -> Option<String> {
-    let counts = |member: &&Survivor| member.can_come_back() && !member.is_left_out(left_out);
-    let able: Vec<&Survivor> = members.iter().filter(counts).collect();
-    if able.len() < quorum(members.len()) {
+pub fn comes_back(members: &[Survivor], membership: &MembershipDifference, left_out: &[HostId]) -> Option<String> {
+    let known = members.iter().filter(|member| !membership.non_voters.contains(&member.member));
+    let voters = known.clone().count() + membership.other_voters.len();
+    let able: Vec<&Survivor> = known.filter(|member| member.can_come_back() && !member.is_left_out(left_out)).collect();
+    if able.len() < quorum(voters) {
         return None;
     }
-    let of = format!("{} of {} members", able.len(), members.len());
+    let of = format!("{} of {voters} members", able.len());
     if let Some(advice) = mount_first(&able, &of) {
         return Some(advice);
     }

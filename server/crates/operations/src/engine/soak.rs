@@ -45,12 +45,21 @@ impl Engine {
         let until = tokio::time::Instant::now() + SOAK;
         while tokio::time::Instant::now() < until {
             if let Err(why) = executor.members_agree(cluster, down).await {
+                if self.superseded(row).await {
+                    return true;
+                }
                 tracing::warn!(operation = %row.id, why, "the result did not hold");
                 return false;
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
         true
+    }
+
+    /// Whether a later operation has started on the cluster; its changes are not a fault of this one.
+    async fn superseded(&self, row: &OperationRow) -> bool {
+        let newest = self.0.store.operations(1, None, row.cluster.as_ref()).await;
+        newest.is_ok_and(|rows| rows.iter().any(|newest| newest.id != row.id))
     }
 
     async fn note_soak(&self, id: &OperationId, held: bool) -> Result<(), OperationError> {

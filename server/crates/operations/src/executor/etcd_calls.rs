@@ -53,7 +53,7 @@ impl Executor {
         Ok(())
     }
 
-    async fn reached(&self, cluster: &ClusterTarget, index: usize) -> Result<MemberClient, OperationError> {
+    pub(super) async fn reached(&self, cluster: &ClusterTarget, index: usize) -> Result<MemberClient, OperationError> {
         let member = &cluster.members[index];
         let client = self.planner.client(cluster, member).await;
         client.map_err(|why| OperationError::Verify(format!("{}: {why}", member.name)))

@@ -6,7 +6,7 @@ use super::{Executor, SAID_EVERY};
 use crate::{
     effect::{ClusterTarget, MemberCall, MemberRef, MemberTarget, Place},
     error::OperationError,
-    observe::{Observed, shows_a_majority, stranger},
+    observe::{Observed, stranger},
 };
 use quorate_domain::{MemberId, cluster::MemberRole, quorum::Change};
 use quorate_etcd::{EtcdError, ListedMember, MemberClient};
@@ -125,18 +125,6 @@ impl Executor {
         }
         let percent = (of - behind) * 100 / of.max(1);
         Err(format!("{} has {percent} % of the leader's {of} raft entries, {behind} are missing", member.name))
-    }
-
-    /// Whether nobody confirms who is in the cluster, which takes a majority; the error says that it is there.
-    pub(super) async fn no_quorum(&self, cluster: &ClusterTarget) -> Result<(), String> {
-        match self.planner.observe(cluster).await {
-            Ok(seen) => {
-                let healthy = seen.roster.members.iter().filter(|member| member.healthy).count();
-                Err(format!("a majority of {} answers: {healthy} of {}", cluster.name, seen.roster.members.len()))
-            }
-            Err(why) if shows_a_majority(&why) => Err(format!("a majority answers all the same: {why}")),
-            Err(_) => Ok(()),
-        }
     }
 
     /// Whether the others keep quorum while `member` is down.

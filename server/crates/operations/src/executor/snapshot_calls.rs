@@ -87,7 +87,8 @@ impl Executor {
         let here = |error| OperationError::Verify(format!("The console cannot keep what it carries: {error}"));
         let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(wrap)?;
         let scratch = self.planner.inventory.vault_scratch();
-        room_for(&scratch, size.text().trim().parse().unwrap_or_default()).map_err(here)?;
+        let unreadable = |_| OperationError::Verify(format!("{from_name}: stat printed no size for {source}"));
+        room_for(&scratch, size.text().trim().parse().map_err(unreadable)?).map_err(here)?;
         let mut file = std::io::BufWriter::new(std::fs::File::create(local).map_err(here)?);
         let (mut digest, mut failed) = (Sha256::new(), None);
         let mut hear = |bytes: &[u8]| {

@@ -151,6 +151,7 @@ fn checks(params: &AdoptParams, found: &Found, version: Version) -> Vec<Check> {
         let advice = "Adopt it with a user that has the role root; with this one it can be watched only";
         check("rights", "", Verdict::Warn, why.clone(), advice);
     }
+    checks.extend(found.has_v2_keys.then(|| crate::restoring::v2_check("", "the v2 store has keys")));
     for member in &found.members {
         checks.extend(member_checks(params, member));
     }

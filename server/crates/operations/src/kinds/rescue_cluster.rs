@@ -18,12 +18,12 @@ use crate::{
     membership,
     plan::Plan,
     provision::login,
-    restoring,
+    restoring::{self, Inherited, smallest_quota},
     steps::{
         binaries::Release,
         hold::Before,
         rescue::Throwaway,
-        restore::{Begin, seconds_for},
+        restore::{Begin, STOP_WITHOUT_QUORUM_SECONDS, seconds_for},
     },
 };
 use async_trait::async_trait;
@@ -39,6 +39,7 @@ use serde_json::Value;
 mod checks;
 mod look;
 mod steps;
+mod voters;
 
 pub use look::survivors;
 
@@ -78,7 +79,7 @@ impl Kind for RescueCluster {
         if record.token == params.token {
             return Err(PlanError::field("token", "The cluster has this token: a rescued one needs another"));
         }
-        let left = look::look(planner, &record, &params.token).await?;
+        let left = look::look(planner, &record, &params.token, &params.unfenced).await?;
         let way = match params.way.take() {
             Some(way) => way,
             None => best_way(&left)?,
@@ -225,6 +226,13 @@ impl RescueCluster {
         }
         checks.push(checks::way_check(way, left, chosen, &works));
         checks.extend(chosen.snapshot.iter().flat_map(restoring::snapshot_checks));
+        let quota = smallest_quota(works.iter().map(|work| work.open.as_str()));
+        let inherited = match (&chosen.snapshot, left.remains(way_host(way))) {
+            (Some(snapshot), _) => Inherited::of(snapshot, quota),
+            (None, Some(data)) => Inherited { alarms: Some(data.alarms.clone()), bytes: data.db_bytes.0, quota },
+            (None, None) => Inherited { quota, ..Inherited::default() },
+        };
+        checks.extend(inherited.checks());
         let seconds = left.remains(way_host(way)).map_or(120, |remains| seconds_for(remains.bytes.0));
         let source = source(way, chosen, &works, seconds);
         let hosts: Vec<&Site> = works
@@ -242,6 +250,8 @@ impl RescueCluster {
                     ..ClusterTarget::from(record)
                 },
                 members: works,
+                inherited,
+                stop_seconds: STOP_WITHOUT_QUORUM_SECONDS,
                 content: chosen.snapshot.as_ref().and_then(|snapshot| snapshot.content.as_ref()),
                 token: &params.token,
                 // Of a survivor's data it is only known once that was opened.

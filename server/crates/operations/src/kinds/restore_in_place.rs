@@ -4,8 +4,14 @@
 
 use super::{Kind, params_of};
 use crate::{
-    context::Planner, effect::ClusterTarget, error::PlanError, membership, plan::Plan, provision::login, restoring,
-    steps::restore::Begin,
+    context::Planner,
+    effect::ClusterTarget,
+    error::PlanError,
+    membership,
+    plan::Plan,
+    provision::login,
+    restoring::{self, Inherited, smallest_quota},
+    steps::restore::{Begin, STOP_SECONDS},
 };
 use async_trait::async_trait;
 use quorate_domain::{
@@ -103,7 +109,11 @@ impl RestoreInPlace {
             let down = seen.roster.members.iter().filter(|m| !m.healthy);
             down.map(|m| m.name.clone()).collect()
         });
+        let inherited = Inherited::of(snapshot, smallest_quota(works.iter().map(|work| work.open.as_str())));
+        checks.extend(inherited.checks());
         let whole = Whole {
+            inherited,
+            stop_seconds: STOP_SECONDS,
             target: ClusterTarget::from(record),
             members: works,
             content: snapshot.content.as_ref(),
@@ -288,6 +298,7 @@ fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
     }
     checks.push(restoring::disk_check(name, snapshot, found.free));
     checks.push(restoring::staging_check(name, snapshot.bytes.0, found.staging));
+    checks.extend(found.v2_check(name));
     if found.owner.is_empty() {
         let answer = format!("there is no {}", site.member.data_dir);
         checks.push(check("data_dir", Verdict::Fail, answer, "Make it, and give it to the user that etcd runs as"));

@@ -8,7 +8,7 @@ use crate::{
     error::PlanError,
     plan::{Lane, Plan, Step},
     provision::{Provision, Resolved, Site, Survey, Surveyed, login, same_machine},
-    restoring,
+    restoring::{self, Inherited},
     steps::{Part, accounts, binaries, restore::Begin},
 };
 use async_trait::async_trait;
@@ -56,7 +56,7 @@ impl Kind for RestoreNew {
 
 /// Of a host that is not reached another check says so.
 async fn staging_check(host: &HostSummary, seen: &Surveyed, snapshot: &Snapshot) -> Option<Check> {
-    let free = seen.connection.as_ref()?.staging_free().await.unwrap_or_default();
+    let free = seen.connection.as_ref()?.staging_free().await.ok();
     Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
 }
 
@@ -87,11 +87,12 @@ impl RestoreNew {
         let target = install_cluster::target(install);
         let mut checks = restoring::snapshot_checks(snapshot);
         checks.push(restoring::version_check("", snapshot, install.version, params.bump));
+        checks.extend(Inherited::of(snapshot, install.quota.0).checks());
         checks.extend(survey.checks(install, hosts));
         checks.extend(release.checks.iter().cloned());
         checks.extend(same_machine(hosts));
         checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, seen)| {
-            Some(restoring::disk_check(&host.name, snapshot, seen.facts.as_ref().ok()?.data_free.0))
+            Some(restoring::disk_check(&host.name, snapshot, Some(seen.facts.as_ref().ok()?.data_free.0)))
         }));
         if install.source == BinarySource::Installed {
             checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, seen)| {
@@ -199,6 +200,8 @@ fn steps(params: &RestoreNewParams, hosts: &Provision<'_>, target: &ClusterTarge
         let title = "Every member has exactly what the snapshot had";
         Step::of("content", title, vec![Lane::at(target.place(), part)])
     }));
+    let clear = Part { actions: vec![Inherited::of(snapshot, install.quota.0).clear(target).into()], undo: Vec::new() };
+    steps.push(Step::of("clear_alarms", "Clear inherited alarms", vec![Lane::at(target.place(), clear)]));
     steps.push(install_cluster::verify(&hosts.sites, install, target));
     steps.extend(hosts.remove_archives());
     steps.push(hosts.step("tidy", "What is left over goes", |site| {
@@ -253,6 +256,7 @@ pub(crate) mod tests {
             "start",
             "members_agree",
             "content",
+            "clear_alarms",
             "verify",
             "remove_archive",
             "tidy",

@@ -252,7 +252,7 @@ impl Work<'_> {
     }
 
     fn stop(&self) -> Vec<Action> {
-        restore::stop(self.unit(), &self.site.member.data_dir, ports(&self.site.member))
+        restore::stop(self.unit(), &self.site.member.data_dir, ports(&self.site.member), restore::STOP_SECONDS)
     }
 }
 

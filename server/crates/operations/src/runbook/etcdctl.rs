@@ -110,6 +110,7 @@ fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
     let done = lane.actions.iter().filter_map(|action| match &action.effect {
         Effect::Member { cluster, .. }
         | Effect::Canary { cluster, .. }
+        | Effect::ClearAlarms { cluster, .. }
         | Effect::Snapshot(SnapshotWork::Save { cluster, .. }) => Some(cluster),
         Effect::Guard { condition, .. } | Effect::Wait { condition, .. } => looked_at(condition),
         _ => None,
@@ -123,7 +124,7 @@ fn looked_at(condition: &Condition) -> Option<&ClusterTarget> {
         Condition::MembersAgree { cluster, .. }
         | Condition::CaughtUp { cluster, .. }
         | Condition::ContentIs { cluster, .. }
-        | Condition::NoQuorum { cluster }
+        | Condition::NoQuorum { cluster, .. }
         | Condition::Leads { cluster, .. }
         | Condition::CanStop { cluster, .. } => Some(cluster),
     }

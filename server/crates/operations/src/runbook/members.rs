@@ -13,7 +13,7 @@ use quorate_domain::{names::split_url, snapshots::Content, wide::Wide};
 
 /// Members that are not open to clients answer on their own hosts only: there the one of that host is asked, which answers
 /// with a majority behind it and not otherwise.
-fn endpoints(cluster: &ClusterTarget) -> String {
+pub(super) fn endpoints(cluster: &ClusterTarget) -> String {
     let closed = cluster.members.iter().find(|m| m.loopback);
     let url = |m: &MemberTarget| {
         let (scheme, _) = m.client_url.split_once("://")?;

@@ -129,7 +129,7 @@ fn without_an_answer_of_etcdctl_no_member_passes_for_gone_and_no_quorum_for_lost
     let (name, peer_url, client_url) =
         ("lab1".into(), "http://10.77.0.11:2380".into(), "http://10.77.0.11:2379".into());
     let call = MemberCall::Remove(MemberRef { name, id: Some(MemberId(1)), peer_url, client_url });
-    let lost = Condition::NoQuorum { cluster: cluster() };
+    let lost = Condition::NoQuorum { cluster: cluster(), off: Vec::new() };
     for effect in [
         Effect::Member { cluster: cluster(), call, deadline_seconds: 1 },
         Effect::Guard { condition: lost, otherwise: "they came back".into() },

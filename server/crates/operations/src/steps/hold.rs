@@ -72,13 +72,16 @@ pub enum Before {
     Rested,
     /// An operation that has not ended held it already.
     Held,
+    /// Such an operation held it, but had not stopped it yet.
+    HeldAndRan,
 }
 
 impl Before {
     /// Of a unit that is held, or else runs (or tries to).
     pub fn of(held: bool, runs: bool) -> Self {
         match (held, runs) {
-            (true, _) => Self::Held,
+            (true, false) => Self::Held,
+            (true, true) => Self::HeldAndRan,
             (false, true) => Self::Ran,
             (false, false) => Self::Rested,
         }
@@ -91,8 +94,15 @@ pub fn hold_part(unit: &str, before: Before) -> Part {
         Before::Ran => [lift(unit), start(unit)].concat(),
         Before::Rested => lift(unit),
         Before::Held => Vec::new(),
+        // systemd checks the hold when the start job runs, so the hold returns only after that.
+        Before::HeldAndRan => [lift(unit), start(unit), vec![left_inactive(unit)], hold(unit)].concat(),
     };
     Part { actions: hold(unit), undo }
+}
+
+fn left_inactive(unit: &str) -> Action {
+    let script = r#"[ "$(systemctl show --property=ActiveState --value "$1")" != inactive ]"#;
+    Effect::Wait { condition: Condition::succeeds(["/bin/sh", "-c", script, "sh", unit]), deadline_seconds: 60 }.into()
 }
 
 /// Starts the unit without waiting for it: members of a cluster wait for each other.

@@ -222,7 +222,8 @@ fn log_moved(from: &str, to: &str) -> Part {
 const STOPPED: &str = "case $(systemctl show --property=ActiveState --value \"$1\") in inactive|failed) ;; *) exit 1 ;; esac; \
                        d=$(readlink -f -- \"$2\") || d=$2; \
                        ls -l /proc/[0-9]*/fd 2>/dev/null | grep -qF -- \"-> $d/member/\" && exit 1; \
-                       open=$(ss -Htln \"( sport = :$3 or sport = :$4 )\") && [ -z \"$open\" ]";
+                       sockets=$(cat /proc/net/tcp*) || exit 1; \
+                       ! printf '%s\\n' \"$sockets\" | grep -qE \":($(printf '%04X|%04X' \"$3\" \"$4\")) 0+:0000 0A \"";
 
 /// The member is stopped for sure: its unit, any process on its data, its ports.
 pub fn stopped(unit: &str, data_dir: &str, ports: [u16; 2]) -> Condition {
@@ -230,8 +231,22 @@ pub fn stopped(unit: &str, data_dir: &str, ports: [u16; 2]) -> Condition {
     Condition::succeeds(["/bin/sh", "-c", STOPPED, "sh", unit, data_dir, &client, &peer])
 }
 
-fn stop_unit(unit: &str) -> Action {
-    Run::new(["systemctl", "stop", unit]).within(120).into()
+/// How long a member may take to stop: etcd gives a leadership transfer or open requests seven seconds.
+pub const STOP_SECONDS: u32 = 15;
+/// The same without quorum, when no open request can succeed.
+pub const STOP_WITHOUT_QUORUM_SECONDS: u32 = 2;
+
+/// $1 unit, $2 seconds. A former leader can hang in its shutdown, waiting without a timeout for the version of a peer that lost
+/// power. SIGKILL loses nothing, because the WAL is synced.
+const STOP: &str = r#"timeout "$2" systemctl stop "$1" && exit
+[ $? = 124 ] || exit 1
+echo "etcd did not stop within $2 s; sending SIGKILL"
+systemctl kill --signal=SIGKILL "$1"
+exec systemctl stop "$1"
+"#;
+
+fn stop_unit(unit: &str, seconds: u32) -> Action {
+    Run::new(["/bin/sh", "-c", STOP, "stop", unit, &seconds.to_string()]).within(120).into()
 }
 
 /// Stops a member unless it leads. A leader that is told to stop hands over to a follower first, and waits seven seconds for one that
@@ -239,13 +254,13 @@ fn stop_unit(unit: &str) -> Action {
 /// election changes no plan.
 pub fn stop_follower(cluster: &ClusterTarget, member: &ClusterMemberRecord) -> Part {
     let leads = Condition::Leads { cluster: cluster.clone(), member: member.into() };
-    Part { actions: vec![stop_unit(&member.layout.unit).unless(leads)], undo: Vec::new() }
+    Part { actions: vec![stop_unit(&member.layout.unit, STOP_SECONDS).unless(leads)], undo: Vec::new() }
 }
 
-/// Stops the unit and waits until it is stopped for sure.
-pub fn stop(unit: &str, data_dir: &str, ports: [u16; 2]) -> Vec<Action> {
+/// Stops the unit, killing it after `seconds`, and waits until it is stopped for sure.
+pub fn stop(unit: &str, data_dir: &str, ports: [u16; 2], seconds: u32) -> Vec<Action> {
     vec![
-        stop_unit(unit),
+        stop_unit(unit, seconds),
         Run::new(["systemctl", "reset-failed", unit]).also_ok(1).into(),
         Effect::Wait { condition: stopped(unit, data_dir, ports), deadline_seconds: 60 }.into(),
     ]

@@ -32,7 +32,8 @@ else
 fi
 say db "$(stat -c %s -- "$1/member/snap/db" 2>&1)"
 for d in "$1"/aside-*/member; do [ ! -d "$d" ] || say aside "$d"; done
-say bytes "$({ du -sbL -- "$1/member"; [ "$2" = "$1/member/wal" ] || du -sbL --exclude='aside-*' -- "$2"; } 2>/dev/null | awk '{ s += $1 } END { print s + 0 }')"
+[ ! -e "$1/member" ] || say bytes "$(du -sbL -- "$1/member" 2>/dev/null | cut -f 1)"
+[ "$2" = "$1/member/wal" ] || [ ! -e "$2" ] || say bytes "$(du -sbL --exclude='aside-*' -- "$2" 2>/dev/null | cut -f 1)"
 for d in "$1" "$2"; do
   d=$(readlink -m -- "$d")
   while [ -n "$d" ]; do
@@ -95,7 +96,11 @@ impl Listed {
                 "wal" if is_segment(said) => listed.segments.push(said.to_owned()),
                 "log" if !missing => listed.log_problem = Some(said.to_owned()),
                 "db" if !missing => listed.db = Some(said.parse().map_err(|_| said.to_owned())),
-                "bytes" => listed.bytes = said.parse().unwrap_or_default(),
+                "bytes" => {
+                    let bytes =
+                        said.parse::<u64>().map_err(|_| format!("du printed {said:?} as the size of the data"))?;
+                    listed.bytes = listed.bytes.saturating_add(bytes);
+                }
                 "aside" => listed.aside = Some(said.to_owned()),
                 "unmounted" if listed.unmounted.is_none() => listed.unmounted = Some(said.to_owned()),
                 _ => {}
@@ -171,6 +176,26 @@ pub async fn data(host: &Host, data_dir: &str, wal_dir: Option<&str>) -> Result<
     Ok(Data::Remains(put_together(log, database, db_bytes, listed.bytes)))
 }
 
+/// A member as a database records it.
+#[derive(serde::Deserialize)]
+pub struct StoredMember {
+    /// Its peer URLs.
+    #[serde(rename = "peerURLs")]
+    pub peer_urls: Vec<String>,
+    /// Whether it joined as a learner. etcd before 3.5.20 does not record a promotion here.
+    #[serde(default, rename = "isLearner")]
+    pub learner: bool,
+}
+
+/// The members that the database in `data_dir` records.
+///
+/// # Errors
+/// The database could not be read.
+pub async fn members(host: &Host, data_dir: &str) -> Result<Vec<StoredMember>, String> {
+    let stored = bolt::members(&Remote { host, path: &format!("{data_dir}/member/snap/db") }).await?;
+    stored.iter().map(|json| serde_json::from_slice(json).map_err(|error| error.to_string())).collect()
+}
+
 /// A log of which nothing is known but why.
 fn unread(problem: String) -> wal::Said {
     wal::Said { last: None, commit: None, cluster: None, end: LogEnd::Damaged, problem }
@@ -205,6 +230,7 @@ pub(super) fn put_together(log: wal::Said, database: Result<bolt::Said, String>,
         revision: database.revision.map(Wide),
         etcd_cluster: log.cluster.map_or_else(String::new, |cluster| format!("{cluster:x}")),
         db_problem,
+        alarms: database.alarms.names(),
         db_bytes: Wide(db_bytes),
         bytes: Wide(bytes),
     }
@@ -284,6 +310,20 @@ mod tests {
         fs::remove_dir_all(&data).expect("removed");
         fs::write(&data, "a file").expect("written");
         assert!(list(&data, &path).expect_err("no directory").contains("Not a directory"));
+    }
+
+    #[test]
+    fn large_sizes_are_exact_and_unreadable_sizes_are_errors() {
+        let (dir, programs) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+        program(programs.path(), "systemctl", "exit 1");
+        let data = dir.path().join("data");
+        fs::create_dir_all(data.join("member")).expect("made");
+        // mawk's format for this number.
+        program(programs.path(), "awk", "echo 2.68435e+09");
+        let path = program(programs.path(), "du", "printf '2684354561\\t/data/member\\n'");
+        assert_eq!(list(&data, &path).expect("listed").bytes, 2_684_354_561);
+        let path = program(programs.path(), "du", "exit 1");
+        assert!(list(&data, &path).expect_err("no size").contains("size of the data"));
     }
 
     #[test]

@@ -149,7 +149,10 @@ async fn soak_a_rescue_takes_up_what_a_restore_left_held_and_its_undo_leaves_it_
     world.etcdctl("del app/7").await;
     let had = world.content().await;
     let restore = json!({"cluster": world.known.record().id, "snapshot": taken.id, "bump": {"by": "not"}});
-    // All are held, and one does not stop.
+    // The first member leads, so it still runs when the restore pauses. All are held, and one does not stop.
+    let endpoints: Vec<String> = world.lab.hosts().iter().map(|h| format!("http://{}:2379", h.address)).collect();
+    let first = "$(etcdctl endpoint status | cut -d , -f 2)";
+    world.etcdctl(&format!("--endpoints={} move-leader {first}", endpoints.join(","))).await;
     let lost = world.lab.hosts()[2].clone();
     let stays = "case \"$1\" in stop) exit 1;; esac; exec /usr/bin/systemctl \"$@\"";
     world.lab.fake_program(&lost, "systemctl", stays).await;
@@ -158,21 +161,19 @@ async fn soak_a_rescue_takes_up_what_a_restore_left_held_and_its_undo_leaves_it_
     let (_, steps, why) = world.state(&operation).await;
     world.lab.kill(&lost).await;
     world.press(&operation, Choice::HandOver).await;
-    // As its next step would have left them: whichever led was not stopped yet, and no undo starts what is held.
-    for host in &world.lab.hosts()[..2] {
-        world.lab.exec(host, "systemctl stop etcd && { systemctl reset-failed etcd || true; }").await;
-    }
 
     let held = async || {
         let mut all = String::new();
         for host in &world.lab.hosts()[..2] {
-            let look = "ls /etc/systemd/system/etcd.service.d/quorate-hold; systemctl is-active etcd; ls -d /var/lib/etcd/member; true";
+            let look = "ls /etc/systemd/system/etcd.service.d/quorate-hold; ls -d /var/lib/etcd/member; \
+                        systemctl show --property=MainPID etcd | sed 's/=[1-9].*/=running/'";
             all.push_str(&world.lab.exec(host, look).await);
         }
         all
     };
     let before = held().await;
     assert_eq!(before.matches("quorate-hold").count(), 2, "{before} {why} {steps:?}");
+    assert_eq!(before.matches("=running").count(), 1, "{before}");
     let params = json!({
         "cluster": world.known.record().id,
         "unfenced": [HostId::from_random([lost.number; 10])],

@@ -16,7 +16,7 @@ use tokio::process::Command;
 /// Goes on only while no quorum is there, as its first host sees it.
 fn guarded(world: &World) -> Plan {
     let (record, host) = (world.known.record(), &world.lab.hosts()[0]);
-    let condition = Condition::NoQuorum { cluster: ClusterTarget::from(&record) };
+    let condition = Condition::NoQuorum { cluster: ClusterTarget::from(&record), off: Vec::new() };
     let guard = Effect::Guard { condition, otherwise: "its members came back".into() };
     let id = HostId::from_random([host.number; 10]);
     let place = Place::Host { id: id.clone(), name: host.name.clone() };

@@ -482,6 +482,8 @@ impl World {
             encrypted: false,
             locked: false,
             refused: false,
+            alarms: None,
+            omits_v2_data: false,
             protected: false,
             problem: String::new(),
         };

@@ -58,7 +58,11 @@ pub fn parse(text: &str, moment: Moment) -> Result<HostFacts, String> {
     ports_in_use.sort_by_key(|used| (used.port, used.process.is_none()));
     ports_in_use.dedup_by_key(|used| used.port);
     // What is free, and the whole.
-    let room = |key, part| one(key).and_then(|text| product(text.split_whitespace().nth(part)?)).unwrap_or(0);
+    let unreadable = |key| format!("its {key} is {:?}, which is not a number", one(key).unwrap_or_default());
+    let room = |key, part| {
+        one(key).and_then(|text| product(text.split_whitespace().nth(part)?)).map(Wide).ok_or_else(|| unreadable(key))
+    };
+    let count = |key| one(key).and_then(|text| text.parse::<u64>().ok()).ok_or_else(|| unreadable(key));
     let unit_load = one("unit_LoadState").filter(|state| *state != "not-found");
     Ok(HostFacts {
         taken_at: moment.now,
@@ -68,15 +72,15 @@ pub fn parse(text: &str, moment: Moment) -> Result<HostFacts, String> {
         machine,
         kernel: one("kernel").unwrap_or_default().to_owned(),
         systemd: one("systemd").and_then(|line| line.split_whitespace().nth(1)?.parse().ok()),
-        cpus: one("cpus").and_then(|n| n.parse().ok()).unwrap_or(0),
-        memory: Wide(one("memory_kib").and_then(|n| n.parse::<u64>().ok()).unwrap_or(0).saturating_mul(1024)),
+        cpus: count("cpus")?.try_into().map_err(|_| unreadable("cpus"))?,
+        memory: Wide(count("memory_kib")?.saturating_mul(1024)),
         selinux: one("selinux").unwrap_or("absent").to_owned(),
         selinux_config: one("selinux_config").unwrap_or_default().to_owned(),
         clock_offset_millis: moment.offset_millis(),
         root: yes("root"),
-        data_free: Wide(room("data_free", 0)),
-        data_size: Wide(room("data_free", 1)),
-        bin_free: Wide(room("bin_free", 0)),
+        data_free: room("data_free", 0)?,
+        data_size: room("data_free", 1)?,
+        bin_free: room("bin_free", 0)?,
         curl: yes("curl"),
         tar: yes("tar"),
         etcd: EtcdFacts {
@@ -263,12 +267,20 @@ end=1
     #[test]
     fn a_bare_host_has_nothing_of_etcd() {
         let facts = parse(
-            "machine=riscv64\nunit_LoadState=not-found\nunit_ActiveState=inactive\nunit_FragmentPath=\nunit_DropInPaths=\nend=1",
+            "cpus=1\nmemory_kib=1\ndata_free=1*1 1*1\nbin_free=1*1 1*1\nmachine=riscv64\nunit_LoadState=not-found\nunit_ActiveState=inactive\nunit_FragmentPath=\nunit_DropInPaths=\nend=1",
             MOMENT,
         );
         let facts = facts.expect("facts");
         assert_eq!(facts.etcd, EtcdFacts::default());
         assert_eq!((facts.arch, facts.systemd, facts.root), (None, None, false));
+    }
+
+    #[test]
+    fn an_unreadable_number_is_refused() {
+        for key in ["cpus", "memory_kib", "data_free", "bin_free"] {
+            let error = parse(&format!("{key}=2.2e+09\n{ANSWER}"), MOMENT).expect_err(key);
+            assert!(error.contains(key), "{error}");
+        }
     }
 
     #[test]

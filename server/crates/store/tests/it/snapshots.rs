@@ -54,6 +54,8 @@ pub fn snapshot(n: u8) -> Snapshot {
         encrypted: false,
         locked: false,
         refused: false,
+        alarms: None,
+        omits_v2_data: false,
         protected: false,
         problem: String::new(),
     }

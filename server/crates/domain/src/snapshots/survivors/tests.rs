@@ -13,6 +13,7 @@ pub(super) fn member(n: u8, presence: Presence, at: Option<(u64, u64, u64, u64)>
         revision: Some(Wide(420 + consistent)),
         etcd_cluster: "cafe".into(),
         db_problem: String::new(),
+        alarms: Vec::new(),
         db_bytes: Wide(1),
         bytes: Wide(2),
     });
@@ -55,13 +56,17 @@ fn a_later_term_counts_before_a_longer_log_and_the_database_last() {
 fn a_majority_that_only_has_to_be_started_is_named() {
     let at = Some((1, 5, 5, 5));
     let of = |a, b| [member(1, Presence::Runs, at), member(2, a, at), member(3, b, None)];
-    let advice = comes_back(&of(Presence::Stopped, Presence::Silent), &[]).expect("advice");
+    let advice = comes_back(&of(Presence::Stopped, Presence::Silent), &Default::default(), &[]).expect("advice");
     assert!(advice.starts_with("Start etcd on lab2: 2 of 3"), "{advice}");
-    assert!(comes_back(&of(Presence::Fails, Presence::Silent), &[]).is_none(), "it was tried");
-    assert!(comes_back(&of(Presence::Silent, Presence::Silent), &[]).is_none());
-    assert!(comes_back(&of(Presence::Runs, Presence::Silent), &[]).expect("advice").contains("peer ports"));
+    assert!(comes_back(&of(Presence::Fails, Presence::Silent), &Default::default(), &[]).is_none(), "it was tried");
+    assert!(comes_back(&of(Presence::Silent, Presence::Silent), &Default::default(), &[]).is_none());
+    assert!(
+        comes_back(&of(Presence::Runs, Presence::Silent), &Default::default(), &[])
+            .expect("advice")
+            .contains("peer ports")
+    );
     let empty = [member(1, Presence::Runs, at), member(2, Presence::Stopped, None), member(3, Presence::Stopped, None)];
-    assert!(comes_back(&empty, &[]).is_none(), "without data they bring nothing back");
+    assert!(comes_back(&empty, &Default::default(), &[]).is_none(), "without data they bring nothing back");
 }
 
 #[test]
@@ -70,10 +75,10 @@ fn data_that_could_not_be_read_may_bring_a_majority_back_where_etcd_was_not_trie
     let unread = Survivor { problem: "Input/output error".into(), ..member(2, Presence::Fails, None) };
     let members = [member(1, Presence::Runs, at), unread.clone(), member(3, Presence::Silent, None)];
     assert_eq!((members[1].unread(), members[2].unread()), (Some("Input/output error"), None));
-    assert!(comes_back(&members, &[]).is_none(), "etcd itself could not use it");
+    assert!(comes_back(&members, &Default::default(), &[]).is_none(), "etcd itself could not use it");
     // One that was not tried can be good: starting it tells, and costs nothing.
     let members = [members[0].clone(), Survivor { presence: Presence::Stopped, ..unread }, members[2].clone()];
-    let advice = comes_back(&members, &[]).expect("advice");
+    let advice = comes_back(&members, &Default::default(), &[]).expect("advice");
     assert!(
         advice.starts_with("Start etcd on lab2: 2 of 3 members may have") && advice.contains("Input/output"),
         "{advice}"
@@ -86,18 +91,33 @@ fn a_disk_is_mounted_before_etcd_is_started_and_one_that_is_gone_for_good_is_lef
     let lost = unmounted(2, Presence::Fails);
     let members = [member(1, Presence::Runs, at), lost.clone(), member(3, Presence::Silent, None)];
     assert!(lost.unread().is_some(), "it is not a member without data");
-    let advice = comes_back(&members, &[]).expect("etcd failed for want of the disk");
+    let advice = comes_back(&members, &Default::default(), &[]).expect("etcd failed for want of the disk");
     let words = "Mount /var/lib/etcd on lab2, and only then restart etcd on lab2: with those disks 2 of 3";
     assert!(advice.starts_with(words), "{advice}");
     let hosts = [HostId::from_random([1; 10]), HostId::from_random([2; 10])];
-    assert!(comes_back(&members, &hosts).is_none(), "a person says that the disk is gone");
+    assert!(comes_back(&members, &Default::default(), &hosts).is_none(), "a person says that the disk is gone");
     let two = [member(1, Presence::Runs, at), member(2, Presence::Stopped, at), unmounted(3, Presence::Held)];
-    assert!(comes_back(&two, &hosts).is_some(), "data that is there counts, whatever a person says");
+    assert!(
+        comes_back(&two, &Default::default(), &hosts).is_some(),
+        "data that is there counts, whatever a person says"
+    );
 }
 
 #[test]
 fn one_that_is_held_is_not_told_to_be_started() {
     let emptied = Survivor { aside: "/var/lib/etcd/aside-tok/member".into(), ..member(2, Presence::Held, None) };
     let members = [member(1, Presence::Held, Some((5, 300, 290, 290))), emptied, member(3, Presence::Silent, None)];
-    assert!(comes_back(&members, &[]).is_none());
+    assert!(comes_back(&members, &Default::default(), &[]).is_none());
+}
+
+#[test]
+fn a_majority_is_counted_in_the_real_membership() {
+    let runs = |n| member(n, Presence::Runs, Some((5, 100, 100, 100)));
+    let members = [runs(1), runs(2), member(3, Presence::Silent, None)];
+    assert!(comes_back(&members, &Default::default(), &[]).is_some());
+    let unstarted = MembershipDifference { other_voters: vec!["http://10.0.0.9:2380".into()], ..Default::default() };
+    assert_eq!(comes_back(&members, &unstarted, &[]), None, "2 of 4");
+    assert_eq!(comes_back(&members[..1], &unstarted, &[]), None, "1 of 2");
+    let learner = MembershipDifference { non_voters: vec![members[1].member.clone()], ..Default::default() };
+    assert_eq!(comes_back(&members, &learner, &[]), None, "1 of 2, and a learner");
 }

@@ -87,7 +87,7 @@ impl Known<'_> {
             let out = WayOut { way, from: survivor.member.clone(), loses: self.lost_with_log(remains), refused };
             Some((remains.reaches().filter(|_| self.is_current(remains)), out))
         };
-        self.ranked(|remains| remains.commit, way)
+        self.ranked(Remains::committed, way)
     }
 
     /// Ways that begin with a database alone.
@@ -160,7 +160,7 @@ impl Known<'_> {
             return 0;
         }
         let others = self.members.iter().filter_map(|member| member.remains.as_ref());
-        let commits = others.filter(|other| self.is_current(other)).filter_map(|other| other.commit);
+        let commits = others.filter(|other| self.is_current(other)).filter_map(Remains::committed);
         commits.max().unwrap_or_default().0.saturating_sub(index.0)
     }
 
@@ -173,7 +173,7 @@ impl Known<'_> {
 
     /// What is lost if the cluster begins again from a survivor's data and log.
     fn lost_with_log(&self, remains: &Remains) -> String {
-        let own = remains.commit.unwrap_or_default();
+        let own = remains.committed().unwrap_or_default();
         let last = remains.last.map_or(0, |last| last.index.0);
         let known = match self.missing(remains, own) {
             0 => None,

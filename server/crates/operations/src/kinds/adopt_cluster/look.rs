@@ -37,6 +37,8 @@ pub(super) struct Found {
     pub managed_as: Option<String>,
     /// Why the login cannot do what operations need.
     pub no_rights: Option<String>,
+    /// Whether the v2 store has keys.
+    pub has_v2_keys: bool,
 }
 
 /// One member as it is found.
@@ -136,6 +138,7 @@ pub(super) async fn look(planner: &Planner, params: &mut AdoptParams) -> Result<
     }));
     Ok(Found {
         no_rights: rights(&client).await,
+        has_v2_keys: client.has_v2_keys().await,
         status,
         members: members.await.into_iter().collect::<Result<_, PlanError>>()?,
         confirmed: seen.map(drop),

@@ -57,6 +57,7 @@ fn found() -> Found {
         confirmed: Ok(()),
         managed_as: None,
         no_rights: None,
+        has_v2_keys: false,
     }
 }
 

@@ -107,10 +107,8 @@ pub(super) fn site_checks(
     // Beside those a cold copy, and what comes of it twice and a half.
     let database = of.map_or(0, |bytes| bytes.0.saturating_mul(5) / 2);
     let needed = own + opened + database + restoring::LOG_BYTES;
-    let verdict = if found.free >= needed { Verdict::Pass } else { Verdict::Fail };
-    let answer = format!("{} MiB free, {} needed", found.free >> 20, needed >> 20);
-    let advice = "Make room where the data lies: the old data and a copy of it stay beside the new";
-    checks.push(Check::new("disk", name, verdict, answer, advice));
+    checks.push(restoring::data_disk_check(name, needed, found.free));
+    checks.extend(found.v2_check(name));
     // All but the host whose own data it is get it through the console.
     if way_host(way) != Some(&site.host.id) {
         checks.push(restoring::staging_check(name, of.map_or(0, |bytes| bytes.0), found.staging));
@@ -126,7 +124,7 @@ pub(super) fn majority(params: &RescueParams, left: &Left) -> Check {
     }
     let held = |survivor: &&Survivor| survivor.host.as_ref().is_some_and(|host| left.held.contains(host));
     let held: Vec<&str> = left.survivors.iter().filter(held).map(|survivor| survivor.host_name.as_str()).collect();
-    match comes_back(&left.survivors, &params.left_out) {
+    match comes_back(&left.survivors, &left.membership, &params.left_out) {
         None if !held.is_empty() => {
             let answer = format!("an operation that has not ended keeps etcd from starting on {}", held.join(" and "));
             let advice = "If it can be undone, that brings back what there was before; look at it first";
@@ -198,6 +196,7 @@ pub(super) fn warnings(
         record.members.len(),
         on.join(", ")
     )];
+    warnings.extend(left.membership.warnings());
     let way = params.way.as_ref();
     let out = left.ways(chosen.snapshot.as_ref());
     warnings.extend(out.into_iter().filter(|out| Some(&out.way) == way).map(|out| out.loses));

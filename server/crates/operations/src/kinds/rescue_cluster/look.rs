@@ -1,16 +1,17 @@
 //! What is left of a cluster, member by member: whether its etcd runs, what its data knows, and with which etcd a copy of it can be
 //! opened. Invariant: looks only, and asks nothing that needs quorum to be answered.
 
+use super::voters;
 use crate::{
     context::Planner,
     effect::ClusterTarget,
     error::PlanError,
     kinds::restore_in_place::{
-        look::{Site, sites},
+        look::{Site, sites_except},
         wal_dir,
     },
     membership::{self, host_of},
-    observe::shows_a_majority,
+    quorum_probe::DECLARED_OFF,
     restoring,
     steps::{binaries::Release, hold},
     survivor::{self, Data},
@@ -19,7 +20,9 @@ use futures::future::join_all;
 use quorate_domain::{
     ClusterId, HostId, SnapshotId, Timestamp,
     cluster::{ClusterMemberRecord, ClusterRecord},
-    snapshots::{Presence, RescueWay, Snapshot, Survivor, Survivors, WayOut, comes_back, rank, ways_out},
+    snapshots::{
+        MembershipDifference, Presence, RescueWay, Snapshot, Survivor, Survivors, WayOut, comes_back, rank, ways_out,
+    },
     version::{Arch, OFFERED, Version},
     wide::Wide,
 };
@@ -48,6 +51,8 @@ pub(super) struct Left {
     pub held: BTreeSet<HostId>,
     /// A majority answers after all.
     pub quorum: bool,
+    /// How etcd's member list differs from the inventory.
+    pub membership: MembershipDifference,
     /// Good snapshots, in the order in which they are offered.
     pub snapshots: Vec<Snapshot>,
     /// Revisions that the console saw, oldest first.
@@ -83,27 +88,42 @@ pub async fn survivors(planner: &Planner, id: &ClusterId, also: Option<&Snapshot
         Some(also) => Some(restoring::snapshot(planner, also).await?),
         None => None,
     };
-    let left = look(planner, &record, "").await?;
+    let left = look(planner, &record, "", &[]).await?;
     let ways = left.ways(also.as_ref());
     let comes_back = match left.quorum {
         true => Some("A majority of its members answers: there is nothing to rescue".to_owned()),
-        false => comes_back(&left.survivors, &[]),
+        false => comes_back(&left.survivors, &left.membership, &[]),
     };
-    Ok(Survivors { cluster: record.id, members: left.survivors, comes_back, ways })
+    Ok(Survivors { cluster: record.id, members: left.survivors, comes_back, membership: left.membership, ways })
 }
 
-/// Looks at the cluster and at all hosts.
+/// Looks at the cluster and at all hosts. `off`: hosts that the user declared off.
 ///
 /// # Errors
 /// The store failed.
-pub(super) async fn look(planner: &Planner, record: &ClusterRecord, token: &str) -> Result<Left, PlanError> {
+pub(super) async fn look(
+    planner: &Planner,
+    record: &ClusterRecord,
+    token: &str,
+    off: &[HostId],
+) -> Result<Left, PlanError> {
     let target = ClusterTarget::from(record);
-    let (seen, sites) = tokio::join!(planner.observe(&target), sites(planner, record, token));
-    let (mut sites, _) = sites?;
-    sites.extend(registered_since(planner, record).await?);
+    let late = registered_since(planner, record).await?;
+    let recorded = record.members.iter().filter_map(|member| Some((&member.name, member.host.as_ref()?)));
+    let hosts: Vec<_> = recorded.chain(late.iter().map(|site| (&site.member.name, &site.host.id))).collect();
+    let off_names: Vec<String> =
+        hosts.iter().filter(|(_, host)| off.contains(host)).map(|(name, _)| (*name).clone()).collect();
+    let contacts = join_all(hosts.iter().map(async |(name, host)| {
+        let error = contact(planner, host, name, off.contains(host)).await.err()?;
+        Some(((*host).clone(), error))
+    }));
+    let (probe, contacts) = tokio::join!(planner.probe_quorum(&target, &off_names), contacts);
+    let unreachable: BTreeMap<HostId, String> = contacts.into_iter().flatten().collect();
+    let (mut sites, _) = sites_except(planner, record, token, &unreachable).await?;
+    sites.extend(late);
     let found = join_all(record.members.iter().map(|member| {
         let site = sites.iter().find(|site| site.member.name == member.name);
-        survivor_of(planner, member, site)
+        survivor_of(planner, member, site, &unreachable)
     }));
     let (mut survivors, mut archs, mut held) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
     for (survivor, seen) in found.await {
@@ -114,17 +134,31 @@ pub(super) async fn look(planner: &Planner, record: &ClusterRecord, token: &str)
         survivors.push(survivor);
     }
     rank(&mut survivors);
+    let membership = voters::difference(planner, record, probe.members, &survivors, &sites).await;
     Ok(Left {
         cluster: record.id.clone(),
         sites,
         survivors,
         archs,
         held,
-        quorum: seen.as_ref().err().is_none_or(|why| shows_a_majority(why)),
+        quorum: probe.majority.is_some(),
+        membership,
         snapshots: planner.inventory.good_snapshots(&record.id).await?,
         marks: planner.inventory.revision_marks(&record.id).await?,
         now: planner.inventory.now(),
     })
+}
+
+/// Runs one command, so that a dead host costs one timeout. A pooled connection can outlive its host.
+async fn contact(planner: &Planner, host: &HostId, name: &str, declared_off: bool) -> Result<(), String> {
+    let run = async {
+        let connection = planner.connect(host, name).await.map_err(|error| error.to_string())?;
+        connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(|error| error.to_string())
+    };
+    if !declared_off {
+        return run.await;
+    }
+    timeout(DECLARED_OFF, run).await.unwrap_or_else(|_| Err("the host does not respond over SSH".into()))
 }
 
 /// Members whose hosts nobody had registered when their cluster was adopted, and somebody has since: by their addresses.
@@ -147,7 +181,12 @@ echo "machine=$(uname -m)"
 [ ! -e "$2" ] || echo held=yes
 "#;
 
-async fn survivor_of(planner: &Planner, member: &ClusterMemberRecord, site: Option<&Site>) -> (Survivor, Option<Seen>) {
+async fn survivor_of(
+    planner: &Planner,
+    member: &ClusterMemberRecord,
+    site: Option<&Site>,
+    unreachable: &BTreeMap<HostId, String>,
+) -> (Survivor, Option<Seen>) {
     let mut survivor = Survivor {
         member: member.name.clone(),
         host: None,
@@ -162,7 +201,11 @@ async fn survivor_of(planner: &Planner, member: &ClusterMemberRecord, site: Opti
     let Some(site) = site else { return (survivor, None) };
     (survivor.host, survivor.host_name) = (Some(site.host.id.clone()), site.host.name.clone());
     survivor.presence = Presence::Silent;
-    match looked_at(planner, member, site).await {
+    let found = match unreachable.get(&site.host.id) {
+        Some(cause) => Err(cause.clone()),
+        None => looked_at(planner, member, site).await,
+    };
+    match found {
         Err(why) => {
             survivor.problem = beside(&site.host.name, why);
             (survivor, None)

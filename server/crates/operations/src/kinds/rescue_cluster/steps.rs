@@ -107,7 +107,14 @@ impl Rescue<'_> {
         let cluster = ClusterTarget { members, ..self.whole.target.clone() };
         let otherwise = "its members came back, and nothing is lost without a rescue: undo this operation, and repair or replace \
                          those that are still down";
-        lost(&cluster, otherwise)
+        self.lost(&cluster, otherwise)
+    }
+
+    /// Continues only while `cluster` has no quorum.
+    fn lost(&self, cluster: &ClusterTarget, otherwise: &str) -> Action {
+        let off = self.unfenced.iter().map(|part| part.member.clone()).collect();
+        let condition = Condition::NoQuorum { cluster: cluster.clone(), off };
+        Effect::Guard { condition, otherwise: otherwise.into() }.into()
     }
 
     /// The members that do not go on, as they were reached before. The others answer for the new cluster by now.
@@ -122,7 +129,7 @@ impl Rescue<'_> {
     fn alone(&self, others: &ClusterTarget, question: Option<Question>) -> Step {
         let otherwise = "members that were given up came back and have a quorum, with all that was written: undo this operation, \
                          and nothing is lost";
-        let part = Part { actions: vec![lost(others, otherwise)], undo: Vec::new() };
+        let part = Part { actions: vec![self.lost(others, otherwise)], undo: Vec::new() };
         let title = "The members that do not go on have no quorum of their own";
         Step { waits: question, ..Step::of("alone", title, vec![Lane::at(self.whole.target.place(), part)]) }
     }
@@ -134,7 +141,8 @@ impl Rescue<'_> {
                          over, and replace the members that were rescued";
         let record = Effect::RecordMembers { members: self.after.clone() };
         let tasks = self.unfenced.iter().cloned().map(Effect::LeaveHostTask);
-        let actions = [lost(others, otherwise), record.into()].into_iter().chain(tasks.map(Action::from)).collect();
+        let actions =
+            [self.lost(others, otherwise), record.into()].into_iter().chain(tasks.map(Action::from)).collect();
         let title = "The console expects only those that go on, and fences the others once it reaches them";
         Step::of("fence", title, vec![Lane::at(self.whole.target.place(), Part { actions, undo: Vec::new() })])
     }
@@ -233,11 +241,6 @@ impl Rescue<'_> {
     }
 }
 
-/// Goes on only while `others` have no quorum, by their own answers.
-fn lost(others: &ClusterTarget, otherwise: &str) -> Action {
-    Effect::Guard { condition: Condition::NoQuorum { cluster: others.clone() }, otherwise: otherwise.into() }.into()
-}
-
 impl LeftOut<'_> {
     fn unit(&self) -> &str {
         &self.member.layout.unit
@@ -249,7 +252,7 @@ impl LeftOut<'_> {
 
     /// Stopped for sure: old data that is still served beside the new is what a rescue must never leave.
     fn stop(&self) -> Vec<Action> {
-        restore::stop(self.unit(), &self.member.data_dir, ports(self.member))
+        restore::stop(self.unit(), &self.member.data_dir, ports(self.member), restore::STOP_WITHOUT_QUORUM_SECONDS)
     }
 
     /// Its data is set aside and its unit disabled, so that the hold is not needed any more.

@@ -24,6 +24,7 @@ fn remains(term: u64, index: u64) -> Remains {
         revision: Some(Wide(1200)),
         etcd_cluster: "7".into(),
         db_problem: String::new(),
+        alarms: Vec::new(),
         db_bytes: Wide(20 << 20),
         bytes: Wide(90 << 20),
     }
@@ -55,7 +56,18 @@ fn left(size: u8, up: u8) -> (ClusterRecord, Left) {
     let snapshots = vec![Snapshot { cluster: Some(record.id.clone()), ..restoring::tests::sample() }];
     let (held, marks, now) = (Default::default(), Vec::new(), Timestamp(0));
     let cluster = record.id.clone();
-    let left = Left { cluster, sites, survivors, archs, held, quorum: false, snapshots, marks, now };
+    let left = Left {
+        cluster,
+        sites,
+        survivors,
+        archs,
+        held,
+        quorum: false,
+        membership: Default::default(),
+        snapshots,
+        marks,
+        now,
+    };
     (record, left)
 }
 
@@ -122,6 +134,7 @@ fn from_one_of_three_everything_is_copied_before_anything_is_opened_and_a_person
         "close",
         "start",
         "agree",
+        "test_write",
         "alone",
         "fence",
         "open_lab1",
@@ -131,7 +144,7 @@ fn from_one_of_three_everything_is_copied_before_anything_is_opened_and_a_person
     assert_eq!(keys(&plan), wanted);
     assert!(plan.startable(), "{:?}", plan.checks);
     assert_eq!((plan.confirm.as_deref(), plan.hosts.as_slice()), (Some("demo"), [host(1).id].as_slice()));
-    assert_eq!(plan.point_of_no_return, Some(11));
+    assert_eq!(plan.point_of_no_return, Some(12));
     assert!(step(&plan, "alone").waits.is_some() && step(&plan, "open_lab1").waits.is_none());
     let begun = text(&step(&plan, "prepare").lanes);
     assert!(begun.contains("--initial-cluster\",\"lab1=http://10.77.0.11:2380\""), "{begun}");
@@ -199,9 +212,9 @@ fn who_gets_the_data_of_another_needs_room_where_it_comes_in() {
         let plan = plan_of(&record, left, Asked { unfenced: gone(3, 5), ..Asked::default() });
         plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| format!("{} {}", c.name, c.subject)).collect()
     };
-    left.sites[1].found.as_mut().expect("found").staging = 0;
+    left.sites[1].found.as_mut().expect("found").staging = Some(0);
     assert_eq!(failed(&left), [] as [&str; 0], "it has the data that is taken");
-    left.sites[0].found.as_mut().expect("found").staging = 0;
+    left.sites[0].found.as_mut().expect("found").staging = Some(0);
     assert_eq!(failed(&left), ["staging_disk lab1"]);
 }
 
@@ -240,7 +253,7 @@ fn what_forbids_a_rescue_is_a_failed_check() {
         (remains.log_end, remains.log_problem) = (LogEnd::Damaged, "a wrong checksum".into());
     };
     assert_eq!(failed(damaged, gone(2, 3)), ["way"]);
-    assert_eq!(failed(|left| left.sites[0].found.as_mut().expect("found").free = 1 << 20, gone(2, 3)), ["disk"]);
+    assert_eq!(failed(|left| left.sites[0].found.as_mut().expect("found").free = Some(1 << 20), gone(2, 3)), ["disk"]);
 }
 
 #[test]
@@ -250,7 +263,7 @@ fn nothing_is_held_or_stopped_while_a_majority_answers_whenever_that_begins() {
     let plan = plan_of(&record, &left, Asked { unfenced: gone(3, 5), ..Asked::default() });
     for key in ["hold", "stop"] {
         for lane in &step(&plan, key).lanes {
-            let Effect::Guard { condition: Condition::NoQuorum { cluster }, .. } = &lane.actions[0].effect else {
+            let Effect::Guard { condition: Condition::NoQuorum { cluster, .. }, .. } = &lane.actions[0].effect else {
                 panic!("{key} begins with {:?}", lane.actions[0])
             };
             assert_eq!(cluster.members.len(), 5, "those that are gone are asked, too");
@@ -398,7 +411,7 @@ fn what_goes_to_another_host_has_as_long_as_a_slow_line_needs() {
     left.survivors[0].remains.as_mut().expect("read").bytes = Wide(10 << 30);
     left.sites.iter_mut().for_each(|site| {
         if let Ok(found) = &mut site.found {
-            found.free = 1 << 40;
+            found.free = Some(1 << 40);
         }
     });
     let plan = plan_of(&record, &left, Asked { unfenced: gone(3, 5), ..Asked::default() });

@@ -7,6 +7,7 @@ use crate::{
     error::PlanError,
     membership::{self, FoundConf, only_local},
     observe::Observed,
+    restoring,
     steps::{
         files::Ownership,
         hold::{self, Before},
@@ -14,10 +15,12 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
+    HostId,
     cluster::{ClusterMemberRecord, ClusterRecord},
     etcd_conf::setting,
     host::HostSummary,
     names::check_name,
+    plan::Check,
     version::Version,
     wide::Wide,
 };
@@ -49,9 +52,9 @@ pub(in crate::kinds) struct Found {
     /// Its version.
     pub etcdutl_version: Option<Version>,
     /// Bytes free where the data lies.
-    pub free: u64,
+    pub free: Option<u64>,
     /// Bytes free where what is brought lies before that.
-    pub staging: u64,
+    pub staging: Option<u64>,
     /// `owner:group` of the data.
     pub owner: String,
     /// An operation with this token was here.
@@ -72,6 +75,12 @@ impl Found {
     /// How its unit was found.
     pub fn before(&self) -> Before {
         Before::of(self.held, self.ran)
+    }
+
+    /// A warning if the member serves the v2 API.
+    pub fn v2_check(&self, host: &str) -> Option<Check> {
+        let enabled = setting(&self.conf, "enable-v2") == Some("true");
+        enabled.then(|| restoring::v2_check(host, "enable-v2 is set; all v2 keys will be lost"))
     }
 
     /// etcd.conf as it is once clients are let in again, apart from what an operation changes in it.
@@ -123,6 +132,19 @@ pub(in crate::kinds) async fn sites(
     record: &ClusterRecord,
     token: &str,
 ) -> Result<(Vec<Site>, Vec<String>), PlanError> {
+    sites_except(planner, record, token, &BTreeMap::new()).await
+}
+
+/// Like [`sites`], but does not connect to the hosts in `unreachable`, which maps each to the cause.
+///
+/// # Errors
+/// The store failed.
+pub(in crate::kinds) async fn sites_except(
+    planner: &Planner,
+    record: &ClusterRecord,
+    token: &str,
+    unreachable: &BTreeMap<HostId, String>,
+) -> Result<(Vec<Site>, Vec<String>), PlanError> {
     let (mut known, mut elsewhere) = (Vec::new(), Vec::new());
     for member in &record.members {
         match planner.host_of(member).await? {
@@ -131,7 +153,10 @@ pub(in crate::kinds) async fn sites(
         }
     }
     let sites = join_all(known.into_iter().map(async |(member, host)| {
-        let found = look_at(planner, &member, &host, token).await;
+        let found = match unreachable.get(&host.id) {
+            Some(cause) => Err(cause.clone()),
+            None => look_at(planner, &member, &host, token).await,
+        };
         Site { member, host, found }
     }));
     Ok((sites.await, elsewhere))
@@ -179,8 +204,8 @@ async fn look_at(
         etcd: word("etcd").parse().ok(),
         etcdutl: word("etcdutl").to_owned(),
         etcdutl_version: word("etcdutl_version").parse().ok(),
-        free: word("free").parse().unwrap_or_default(),
-        staging: connection.staging_free().await.unwrap_or_default(),
+        free: word("free").parse().ok(),
+        staging: connection.staging_free().await.ok(),
         owner: word("owner").to_owned(),
         used: seen.contains_key("used"),
         kept: seen.contains_key("kept"),

@@ -9,6 +9,7 @@ use crate::{
     },
     membership,
     plan::{Lane, Step},
+    restoring::Inherited,
     steps::{Part, files, files::Ownership, hold, restore, restore::Begin, restored_note, service},
 };
 use quorate_domain::{
@@ -36,6 +37,9 @@ pub(in crate::kinds) struct Whole<'a> {
     pub target: ClusterTarget,
     pub members: Vec<Work<'a>>,
     pub content: Option<&'a Content>,
+    pub inherited: Inherited,
+    /// How long a member may take to stop before it is killed.
+    pub stop_seconds: u32,
     pub token: &'a str,
     /// The revision it begins at, where that is known.
     pub revision: Option<Wide>,
@@ -74,7 +78,7 @@ impl Whole<'_> {
             work.lane(hold::hold_part(work.unit(), work.found.before()))
         });
         let stop = self.each("stop", "Stop all members, and see that they have stopped", |work| {
-            work.lane(Part { actions: work.stop(), undo: Vec::new() })
+            work.lane(Part { actions: work.stop(self.stop_seconds), undo: Vec::new() })
         });
         let followers = (self.answering.len() > 1).then(|| {
             self.each("stop_followers", "Stop the followers before their leader", |work| {
@@ -95,11 +99,12 @@ impl Whole<'_> {
             work.lane(conf.then(self.begins_at()))
         }));
         steps.push(self.each("start", "Lift the holds and start all members at once", |work| {
-            let undo = [hold::hold(work.unit()), work.stop()].concat();
+            let undo = [hold::hold(work.unit()), work.stop(self.stop_seconds)].concat();
             work.lane(Part { actions: [hold::lift(work.unit()), hold::start(work.unit())].concat(), undo })
         }));
         steps.push(self.agree());
         steps.extend(self.content());
+        steps.push(self.inherited.step(&self.half_open(0), self.token));
         steps
     }
 
@@ -202,7 +207,7 @@ impl Whole<'_> {
         Question {
             label: "Open to clients".into(),
             sentence: format!(
-                "All restored members follow one leader and {seen}. They serve only this console so far, and undo brings the old \
+                "All restored members follow one leader, accept writes and {seen}. They serve only this console so far, and undo brings the old \
                  data back. Once they are open, what clients write would be lost by that."
             ),
         }
@@ -254,8 +259,8 @@ impl Work<'_> {
         Lane { diagnose: vec![service::journal(self.unit())], ..Lane::at(Place::of(&self.site.host), part) }
     }
 
-    fn stop(&self) -> Vec<Action> {
-        restore::stop(self.unit(), &self.site.member.data_dir, ports(&self.site.member))
+    fn stop(&self, seconds: u32) -> Vec<Action> {
+        restore::stop(self.unit(), &self.site.member.data_dir, ports(&self.site.member), seconds)
     }
 
     /// A restored member gets its id from the new token.

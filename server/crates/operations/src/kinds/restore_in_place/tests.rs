@@ -13,8 +13,8 @@ pub(in crate::kinds) fn found(n: u8) -> Found {
         etcd: Some(Version::new(3, 5, 16)),
         etcdutl: "/usr/bin/etcdutl".into(),
         etcdutl_version: Some(Version::new(3, 5, 16)),
-        free: 8 << 30,
-        staging: 8 << 30,
+        free: Some(8 << 30),
+        staging: Some(8 << 30),
         owner: "etcd:etcd".into(),
         used: false,
         kept: false,
@@ -70,6 +70,7 @@ fn nothing_starts_before_all_is_restored_and_nothing_opens_before_a_person_says_
         "start",
         "agree",
         "content",
+        "test_write",
         "open_lab1",
         "open_lab2",
         "open_lab3",
@@ -142,8 +143,8 @@ fn what_forbids_a_restore_is_a_failed_check() {
         change(sites[1].found.as_mut().expect("found"));
     }
     assert_eq!(failed(|sites, _, _| sites[1].found = Err("no route".into())), ["contact"]);
-    assert_eq!(failed(|sites, _, _| of(sites, |f| f.free = 2 << 30)), ["disk"]);
-    assert_eq!(failed(|sites, _, _| of(sites, |f| f.staging = 1 << 29)), ["staging_disk"]);
+    assert_eq!(failed(|sites, _, _| of(sites, |f| f.free = Some(2 << 30))), ["disk"]);
+    assert_eq!(failed(|sites, _, _| of(sites, |f| f.staging = Some(1 << 29))), ["staging_disk"]);
     assert_eq!(failed(|sites, _, _| of(sites, |f| f.etcdutl_version = None)), ["etcdutl"]);
     assert_eq!(failed(|sites, _, _| of(sites, |f| f.conf.push_str("discovery: x\n"))), ["etcd_conf"]);
     assert_eq!(failed(|sites, _, _| of(sites, |f| f.used = true)), ["token_used"]);

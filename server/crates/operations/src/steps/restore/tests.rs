@@ -61,7 +61,7 @@ fn what_is_fetched_is_held_against_the_reviewed_digest_and_a_wrong_file_goes() {
 
 #[test]
 fn every_script_is_valid_shell() {
-    for script in [CHECK, RESTORE, MOVE_LOG, STOPPED] {
+    for script in [CHECK, RESTORE, MOVE_LOG, STOP, STOPPED] {
         let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
         assert!(check.success(), "{script}");
     }
@@ -77,24 +77,24 @@ fn a_port_counts_as_closed_only_if_somebody_looked() {
     };
     let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").expect("a path"));
     let data = tempfile::tempdir().expect("a directory");
-    let closed = |systemctl: &str, ss: &str| {
+    program("ss", "exit 127");
+    let closed = |systemctl: &str, port: u16| {
         program("systemctl", systemctl);
-        program("ss", ss);
-        let Condition::Succeeds { argv } = stopped("etcd.service", data.path().to_str().expect("text"), [2379, 2380])
+        let Condition::Succeeds { argv } = stopped("etcd.service", data.path().to_str().expect("text"), [1, port])
         else {
             panic!("a command")
         };
         let ended = std::process::Command::new(&argv[0]).args(&argv[1..]).env("PATH", &path).status();
         ended.expect("runs").success()
     };
-    assert!(closed("echo inactive", "exit 0"));
-    assert!(!closed("echo active", "exit 0"));
-    assert!(!closed("echo inactive", "echo LISTEN 0 128 0.0.0.0:2380 0.0.0.0:*"));
-    assert!(!closed("echo inactive", "echo 'Cannot open netlink socket' >&2; exit 1"), "nobody looked");
-    assert!(!closed("exit 1", "exit 0"), "nobody looked");
+    assert!(closed("echo inactive", 2), "ss is not needed");
+    assert!(!closed("echo active", 2));
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    assert!(!closed("echo inactive", listener.local_addr().expect("an address").port()));
+    assert!(!closed("exit 1", 2), "nobody looked");
     std::fs::create_dir(data.path().join("member")).expect("made");
     let held = std::fs::File::create(data.path().join("member/db")).expect("opened");
-    assert!(!closed("echo inactive", "exit 0"), "a process has its data open, whoever started it");
+    assert!(!closed("echo inactive", 2), "a process has its data open, whoever started it");
     drop(held);
 }
 

@@ -35,6 +35,8 @@ fn snapshot(n: u8) -> Snapshot {
         encrypted: false,
         locked: false,
         refused: false,
+        alarms: None,
+        omits_v2_data: false,
         protected: false,
         problem: String::new(),
     }
@@ -187,4 +189,11 @@ fn one_entry_is_one() {
     let [log, database] = lost(&members, 0);
     assert!(log.starts_with("1 entry that others know to be confirmed is lost."), "{log}");
     assert!(database.starts_with("1 entry of the log that is known"), "{database}");
+}
+
+#[test]
+fn an_applied_entry_is_not_reported_as_lost() {
+    let loses = |applied| out(&[member(1, Presence::Runs, Some((2, 42, 41, applied)))], &[]).remove(0).loses;
+    assert!(!loses(42).contains("leaves them out"), "{}", loses(42));
+    assert!(loses(41).contains("1 entry more"), "{}", loses(41));
 }

@@ -5,7 +5,7 @@ use quorate_domain::operation::{Choice, LogKind, Progress, choices};
 
 /// Names of the members that have to have no quorum, and what is said otherwise.
 fn given_up(step: &Step) -> (Vec<&str>, &str) {
-    let Effect::Guard { condition: Condition::NoQuorum { cluster }, otherwise } = &step.lanes[0].actions[0].effect
+    let Effect::Guard { condition: Condition::NoQuorum { cluster, .. }, otherwise } = &step.lanes[0].actions[0].effect
     else {
         panic!("{} begins with {:?}", step.key, step.lanes[0].actions[0])
     };

@@ -1,0 +1,28 @@
+//! The alarms that a database records. etcd raises them again whenever it opens the database.
+
+use crate::page::Page;
+
+/// The name of the bucket.
+pub(crate) const ALARMS: &[u8] = b"alarm";
+
+/// Which alarms are raised, on any member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Alarms {
+    no_space: bool,
+    corrupt: bool,
+}
+
+impl Alarms {
+    /// Each key is an `AlarmMember` message, which ends with the alarm type as field 2.
+    pub(crate) fn read(page: Page<'_>) -> Self {
+        let raised =
+            |kind: u8| (0..page.count()).filter_map(|i| page.leaf(i)).any(|(key, ..)| key.ends_with(&[0x10, kind]));
+        Self { no_space: raised(1), corrupt: raised(2) }
+    }
+
+    /// The names that etcd uses.
+    pub fn names(self) -> Vec<String> {
+        let all = [(self.no_space, "NOSPACE"), (self.corrupt, "CORRUPT")];
+        all.into_iter().filter(|(raised, _)| *raised).map(|(_, name)| name.to_owned()).collect()
+    }
+}

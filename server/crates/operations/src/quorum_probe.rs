@@ -1,0 +1,69 @@
+//! Checks whether a cluster has quorum, without waiting long for members that are known to be off.
+
+use crate::{
+    context::Planner,
+    effect::{ClusterTarget, MemberTarget},
+    observe::shows_a_majority,
+};
+use futures::future::join_all;
+use quorate_domain::quorum::quorum;
+use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberList, StatusReply};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// For the first response of a member or host that the user declared off. It is still asked, because the user can be wrong.
+pub(crate) const DECLARED_OFF: Duration = Duration::from_secs(1);
+/// For the connection to any other member, and its response.
+const CONTACT: Duration = Duration::from_secs(7);
+const REQUEST: Duration = Duration::from_secs(2);
+
+/// The result of a probe.
+pub(crate) struct QuorumProbe {
+    /// The evidence that a majority responds; none if there is no quorum.
+    pub majority: Option<String>,
+    /// The member list of the most up-to-date member that responds.
+    pub members: Option<MemberList>,
+}
+
+struct Response {
+    member: MemberTarget,
+    client: MemberClient,
+    status: Result<StatusReply, EtcdError>,
+}
+
+impl Planner {
+    /// Probes all members of `cluster`. `off` names those that the user declared off.
+    pub(crate) async fn probe_quorum(&self, cluster: &ClusterTarget, off: &[String]) -> QuorumProbe {
+        let contact = async |member: &MemberTarget| {
+            let client = self.client(cluster, member).await.ok()?;
+            let status = client.status(REQUEST).await;
+            let responded = !status.as_ref().is_err_and(EtcdError::is_silence);
+            responded.then(|| Response { member: member.clone(), client, status })
+        };
+        let limit = |member: &MemberTarget| if off.contains(&member.name) { DECLARED_OFF } else { CONTACT };
+        let responses = join_all(cluster.members.iter().map(|member| timeout(limit(member), contact(member)))).await;
+        let responses: Vec<Response> = responses.into_iter().flatten().flatten().collect();
+
+        let newest = responses.iter().filter_map(|r| Some((r.status.as_ref().ok()?, &r.client)));
+        let newest = newest.filter(|(s, _)| !s.is_learner).max_by_key(|(s, _)| s.status.raft_applied);
+        let members = match newest {
+            Some((_, client)) => client.members(Consistency::Serializable, REQUEST).await.ok(),
+            None => None,
+        };
+        // A leaderless minority can only time out on a linearizable request.
+        let leaderless = |r: &Response| r.status.as_ref().is_ok_and(|s| s.status.leader.is_none());
+        if responses.len() < quorum(cluster.members.len()) && responses.iter().all(leaderless) {
+            return QuorumProbe { majority: None, members };
+        }
+        let responding =
+            ClusterTarget { members: responses.into_iter().map(|r| r.member).collect(), ..cluster.clone() };
+        let majority = match self.observe(&responding).await {
+            Ok(seen) => {
+                let healthy = seen.roster.members.iter().filter(|member| member.healthy).count();
+                Some(format!("a majority of {} answers: {healthy} of {}", cluster.name, seen.roster.members.len()))
+            }
+            Err(why) => shows_a_majority(&why).then(|| format!("a majority answers all the same: {why}")),
+        };
+        QuorumProbe { majority, members }
+    }
+}
