@@ -11,6 +11,7 @@ mod data;
 pub mod error;
 pub mod format;
 mod json;
+mod kinds;
 mod live;
 mod navigate;
 mod order;

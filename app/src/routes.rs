@@ -1,9 +1,10 @@
 //! Paths of the site, as links are written. Invariant: `lib.rs` has the route table, everything else asks here, so
 //! that a path is spelled in two places at most.
 
+use crate::kinds::{self, Start};
 use quorate_domain::{
     Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, SnapshotId, keys::Key,
-    users::LoginStep,
+    operation::OperationKind, users::LoginStep,
 };
 use std::fmt::Write as _;
 
@@ -237,12 +238,13 @@ pub(crate) fn add_member(id: &ClusterId) -> String {
 }
 
 /// The wizard of `kind` for a member, or for all.
-pub(crate) fn change(id: &ClusterId, kind: &str, member: Option<MemberId>) -> String {
+pub(crate) fn change(id: &ClusterId, kind: OperationKind, member: Option<MemberId>) -> String {
     let member = member.map_or_else(|| "all".to_owned(), |id| id.to_string());
-    match kind {
-        "replace_member" => format!("/clusters/{id}/replace/{member}"),
-        "update_member_urls" => format!("/clusters/{id}/addresses/{member}"),
-        kind => format!("/clusters/{id}/change/{kind}/{member}"),
+    match kinds::start(kind).0 {
+        Start::Review(_) => format!("/clusters/{id}/change/{}/{member}", kind.name()),
+        Start::MemberForm(segment) => format!("/clusters/{id}/{segment}/{member}"),
+        Start::ClusterForm(path) => path(id),
+        Start::Elsewhere => cluster(id),
     }
 }
 

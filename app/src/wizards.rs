@@ -39,6 +39,7 @@ use quorate_domain::{
     cluster::{ClusterView, Reach},
     host::HostSummary,
     install::{BinarySource, InstallMember},
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
 };
@@ -201,10 +202,10 @@ fn source(value: &str) -> BinarySource {
 ///
 /// # Errors
 /// Parameters that cannot be written as JSON (they always can).
-fn request(kind: &str, params: &impl Serialize) -> Result<PlanRequest, Vec<FieldError>> {
+fn request(kind: OperationKind, params: &impl Serialize) -> Result<PlanRequest, Vec<FieldError>> {
     let params =
         serde_json::to_value(params).map_err(|e| vec![FieldError { field: String::new(), message: e.to_string() }])?;
-    Ok(PlanRequest { kind: kind.into(), params })
+    Ok(PlanRequest { kind: kind.name().into(), params })
 }
 
 /// Asks for the plan; problems land at the fields of `task`'s form.

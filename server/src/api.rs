@@ -32,7 +32,7 @@ mod vaults;
 
 use crate::state::AppState;
 use axum::{Json, Router, middleware, routing};
-use quorate_domain::membership;
+use quorate_domain::operation::OperationKind;
 use utoipa::{
     Modify, OpenApi,
     openapi::{
@@ -57,27 +57,6 @@ pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
     components(schemas(
         problem::ProblemBody,
         quorate_domain::live::LiveMessage,
-        quorate_domain::adopt::AdoptParams,
-        quorate_domain::host_task::FinishRemovalParams,
-        quorate_domain::install::InstallParams,
-        quorate_domain::keys::CopyKeysParams,
-        quorate_domain::keys::DeleteKeysParams,
-        quorate_domain::keys::ImportKeysParams,
-        quorate_domain::ssh_key::RotateSshKeyParams,
-        membership::AddMemberParams,
-        membership::MemberParams,
-        membership::RemoveMemberParams,
-        membership::RepairParams,
-        membership::ReplaceMemberParams,
-        membership::RestartParams,
-        membership::SettingsParams,
-        membership::ShrinkParams,
-        membership::UninstallParams,
-        membership::UpdateUrlsParams,
-        quorate_domain::snapshots::RescueParams,
-        quorate_domain::snapshots::RestoreInPlaceParams,
-        quorate_domain::snapshots::RestoreNewParams,
-        quorate_domain::snapshots::ReturnParams,
     )),
     modifiers(&Common)
 )]
@@ -89,7 +68,9 @@ struct Common;
 impl Modify for Common {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
         let scheme = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
-        document.components.get_or_insert_default().add_security_scheme("token", scheme);
+        let components = document.components.get_or_insert_default();
+        components.add_security_scheme("token", scheme);
+        components.schemas.extend(OperationKind::schemas());
         document.security = Some(vec![SecurityRequirement::new("token", Vec::<String>::new())]);
     }
 }

@@ -3,9 +3,9 @@
 
 use super::dialog::Dialog;
 use crate::data::{Boxed, memo};
-use crate::{live::Live, navigate::Navigator, routes, rpc, session::Session};
+use crate::{kinds, live::Live, navigate::Navigator, routes, rpc, session::Session};
 use leptos::{ev, html, prelude::*, task::spawn_local};
-use quorate_domain::{Action, ClusterId, Rights, Scope, keys::Key};
+use quorate_domain::{Action, ClusterId, Rights, Scope, operation::OperationKind};
 
 /// The kind of what begins something.
 const ACTION: &str = "Action";
@@ -100,7 +100,7 @@ fn pages(rights: &Rights) -> Vec<Place> {
 
 /// What there is of a cluster besides its overview: its pages, then what can be begun.
 fn of_cluster(rights: &Rights, id: &ClusterId, name: &str) -> Vec<Place> {
-    let (everything, scope) = (Key::default(), Scope::Cluster(id.clone()));
+    let scope = Scope::Cluster(id.clone());
     let all = [
         (Action::ViewKeys, "keys", "Page", routes::cluster_keys(id)),
         (Action::ViewKeys, "leases", "Page", routes::cluster_leases(id)),
@@ -108,13 +108,11 @@ fn of_cluster(rights: &Rights, id: &ClusterId, name: &str) -> Vec<Place> {
         (Action::CheckHosts, "config", "Page", routes::cluster_config(id)),
         (Action::CheckHosts, "logs", "Page", routes::cluster_logs(id)),
         (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),
-        (Action::RunDangerous, "add members", ACTION, routes::add_member(id)),
-        (Action::RunDangerous, "rolling restart", ACTION, routes::change(id, "rolling_restart", None)),
-        (Action::RunDangerous, "shrink", ACTION, routes::shrink(id)),
-        (Action::RunDangerous, "change settings", ACTION, routes::cluster_settings(id)),
-        (Action::WriteKeys, "import keys", ACTION, routes::many_keys(id, routes::Many::Import, &everything)),
     ];
-    let mine = all.into_iter().filter(|(action, ..)| rights.allows(*action, &scope));
+    let actions = OperationKind::ALL.iter().filter_map(|&kind| {
+        Some((kinds::permission(kind), kinds::start(kind).1?, ACTION, routes::change(id, kind, None)))
+    });
+    let mine = all.into_iter().chain(actions).filter(|(action, ..)| rights.allows(*action, &scope));
     mine.map(|(_, words, kind, href)| place(format!("{name}: {words}"), kind, href)).collect()
 }
 

@@ -47,6 +47,7 @@ use quorate_domain::{
     cluster::{ClusterEvent, ClusterView, HealthReason, Reach, Scheme},
     host_task::HostTask,
     live::LiveMessage,
+    operation::OperationKind,
     trend::Trend,
 };
 
@@ -157,7 +158,7 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
     let columns: &'static [Column] = if guarded { &members::WITH_CHANGE } else { &members::COLUMNS };
     let actions = dangerous.then(|| {
         view! {
-            {link_button(Look::Plain, routes::change(&id, "rolling_restart", None), "Rolling restart")}
+            {link_button(Look::Plain, routes::change(&id, OperationKind::RollingRestart, None), "Rolling restart")}
             {link_button(Look::Plain, routes::shrink(&id), "Shrink…")}
             {link_button(Look::Primary, routes::add_member(&id), "Add members")}
         }
@@ -194,7 +195,7 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
                 <div class="form-actions about-actions">
                     {notes::actions(view.clone())}
                     {two_persons::action(view.clone())}
-                    {dangerous.then(|| link_button(Look::Bare, routes::change(&id, "uninstall_cluster", None), "Uninstall cluster…"))}
+                    {dangerous.then(|| link_button(Look::Bare, routes::change(&id, OperationKind::UninstallCluster, None), "Uninstall cluster…"))}
                     <Forget view=view/>
                 </div>
             </section>

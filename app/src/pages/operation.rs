@@ -29,7 +29,7 @@ use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, ClusterId, OperationId, Role,
     live::LiveMessage,
-    operation::{Choice, OperationDetail, OperationState},
+    operation::{Choice, OperationDetail, OperationKind, OperationState},
     plan::PlanView,
 };
 
@@ -167,7 +167,7 @@ fn approved(detail: &OperationDetail) -> Option<AnyView> {
 fn outcome(run: RwSignal<Run>) -> AnyView {
     let of_keys = run.with_untracked(|r| is_of_keys(&r.detail.plan.kind));
     let restored = run.with_untracked(|r| restored_token(&r.detail.plan));
-    let rotates = run.with_untracked(|r| r.detail.plan.kind == "rotate_ssh_key");
+    let rotates = run.with_untracked(|r| r.detail.plan.kind == OperationKind::RotateSshKey.name());
     let state = memo(move || run.with(|r| r.detail.summary.state.as_str().to_owned()));
     let keys = rotates.then(|| Data::keyed(state, |_| rpc::hosts::ssh_keys()));
     let told = memo(move || {
@@ -243,7 +243,7 @@ fn outcome(run: RwSignal<Run>) -> AnyView {
 /// The token of a restore in place, by which what it set aside is found again.
 fn restored_token(plan: &PlanView) -> Option<String> {
     let token = plan.params.get("token")?.as_str()?;
-    (plan.kind == "restore_in_place").then(|| token.to_owned())
+    (plan.kind == OperationKind::RestoreInPlace.name()).then(|| token.to_owned())
 }
 
 /// Clients are in, and there is still a way back; its review says what it would lose.
@@ -261,7 +261,7 @@ fn way_back(cluster: &ClusterId, token: &str) -> AnyView {
 
 /// Whether a kind works on keys and leaves members alone.
 fn is_of_keys(kind: &str) -> bool {
-    ["delete_keys", "import_keys", "copy_keys"].contains(&kind)
+    OperationKind::parse(kind).is_some_and(|kind| kind.traits().changes_keys)
 }
 
 /// Words of a choice: (button, question, what it does).

@@ -81,7 +81,8 @@ pub(crate) async fn configurations(id: ClusterId) -> Result<Vec<MemberConfig>, A
 pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result<snapshots::Survivors, AppError> {
     let (console, actor) = caller()?;
     let about = serde_json::json!({ "cluster": id });
-    let permit = console.permit_run(&actor, "rescue_cluster", &about).await?;
+    let permit =
+        console.permit_run(&actor, quorate_domain::operation::OperationKind::RescueCluster.name(), &about).await?;
     Ok(console.survivors(&permit, &id, also.as_ref()).await?)
 }
 

@@ -17,6 +17,7 @@ use quorate_domain::{
     cluster::{ClusterView, MemberRole},
     host::HostSummary,
     membership::AddMemberParams,
+    operation::OperationKind,
     plan::PlanView,
     quorum::{Tolerance, quorum},
 };
@@ -96,7 +97,7 @@ fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, cluster: &str) -> Any
             class="form wizard"
             on:submit=move |event| {
                 event.prevent_default();
-                ask(t, request("add_member", &form.params()), plan);
+                ask(t, request(OperationKind::AddMember, &form.params()), plan);
             }
         >
             <section class="panel" aria-label="Hosts">

@@ -14,7 +14,7 @@ use crate::{
     session::SecretInput,
 };
 use leptos::prelude::*;
-use quorate_domain::{Problem, adopt::AdoptParams, host::HostSummary, plan::PlanView};
+use quorate_domain::{Problem, adopt::AdoptParams, host::HostSummary, operation::OperationKind, plan::PlanView};
 
 /// The page.
 #[component]
@@ -118,7 +118,7 @@ impl Form {
                     let (key, password) = (SecretInput::new(key), SecretInput::new(password));
                     params.access = Some(rpc::clusters::keep_credentials(ca, certificate, key, user, password).await?);
                 }
-                let request = super::request("adopt_cluster", &params);
+                let request = super::request(OperationKind::AdoptCluster, &params);
                 let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
                 let answer = rpc::operations::plan(request).await?;
                 // The page may be gone by now.

@@ -20,6 +20,7 @@ use quorate_domain::{
     ClusterId,
     cluster::ClusterView,
     keys::{CopyKeysParams, ImportMode},
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
 };
@@ -105,7 +106,10 @@ fn copy(
     match to.parse::<ClusterId>() {
         Ok(cluster) if wrong.is_empty() => {
             let to_prefix = Some(to_prefix);
-            request("copy_keys", &CopyKeysParams { cluster, from, prefix, to_prefix, mode, revision: None, seen: None })
+            request(
+                OperationKind::CopyKeys,
+                &CopyKeysParams { cluster, from, prefix, to_prefix, mode, revision: None, seen: None },
+            )
         }
         Ok(_) => Err(wrong),
         Err(_) => {

@@ -15,6 +15,7 @@ use quorate_domain::{
     ClusterId,
     cluster::ClusterView,
     keys::DeleteKeysParams,
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
 };
@@ -35,7 +36,7 @@ pub(crate) fn DeleteKeys() -> AnyView {
 
 fn delete(cluster: ClusterId, prefix: &str) -> Result<PlanRequest, Vec<FieldError>> {
     let prefix = typed_prefix("prefix", prefix).map_err(|problem| problem.fields)?;
-    request("delete_keys", &DeleteKeysParams { cluster, prefix, revision: None })
+    request(OperationKind::DeleteKeys, &DeleteKeysParams { cluster, prefix, revision: None })
 }
 
 fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {

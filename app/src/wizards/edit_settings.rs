@@ -13,6 +13,7 @@ use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
     membership::{ClusterSettings, SettingsParams},
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
 };
@@ -93,7 +94,7 @@ impl Form {
         if !errors.is_empty() {
             return Err(errors);
         }
-        request("edit_settings", &SettingsParams { cluster, settings, token: String::new() })
+        request(OperationKind::EditSettings, &SettingsParams { cluster, settings, token: String::new() })
     }
 }
 

@@ -26,6 +26,7 @@ use quorate_domain::{
     ClusterId, KeyFileId, Problem, ProblemKind,
     cluster::ClusterView,
     keys::{FILE_MAX, ImportKeysParams, ImportMode, KeyFile},
+    operation::OperationKind,
     plan::PlanView,
 };
 
@@ -108,7 +109,7 @@ impl Importing {
             let Some((file, mode)) = self.wanted() else { return };
             let params =
                 ImportKeysParams { cluster: self.cluster.get_value(), file, mode, revision: None, prefix: None };
-            ask(planning, request("import_keys", &params), self.plan);
+            ask(planning, request(OperationKind::ImportKeys, &params), self.plan);
         };
         let file = move || match self.chosen.get() {
             Some(file) => self.chosen_file(&file),

@@ -17,6 +17,7 @@ use quorate_domain::{
     cluster::{ClusterView, MemberView},
     host::HostSummary,
     membership::ReplaceMemberParams,
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
 };
@@ -80,7 +81,7 @@ impl Form {
             download_url: self.source.download_url(),
             token: String::new(),
         };
-        request("replace_member", &params)
+        request(OperationKind::ReplaceMember, &params)
     }
 }
 

@@ -30,6 +30,7 @@ use leptos::{ev, prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId, HostId, SnapshotId, Timestamp,
     cluster::ClusterView,
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
     snapshots::{RescueParams, RescueWay, Survivors},
@@ -242,7 +243,7 @@ impl Rescue {
         let (way, token) = (Some(way.way.clone()), self.token.read_untracked().trim().to_owned());
         let (cluster, left_out) =
             (self.cluster.get_value(), away::left_out(&found.members, &self.left_out.read_untracked()));
-        request("rescue_cluster", &RescueParams { cluster, way, unfenced, left_out, bump, token })
+        request(OperationKind::RescueCluster, &RescueParams { cluster, way, unfenced, left_out, bump, token })
     }
 
     /// Whether it needs a rescue at all; also beside the plan, for as long as nothing was begun.

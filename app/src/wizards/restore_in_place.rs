@@ -14,6 +14,7 @@ use leptos::{ev, prelude::*};
 use quorate_domain::{
     ClusterId, SnapshotId,
     cluster::ClusterView,
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
     snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState},
@@ -87,7 +88,10 @@ impl Form {
         let bump = self.bump.bump().map_err(|error| wrong.push(error)).ok();
         let (Some(snapshot), Some(bump)) = (snapshot, bump) else { return Err(wrong) };
         let token = self.token.read_untracked().trim().to_owned();
-        request("restore_in_place", &RestoreInPlaceParams { cluster: self.cluster.get_value(), snapshot, bump, token })
+        request(
+            OperationKind::RestoreInPlace,
+            &RestoreInPlaceParams { cluster: self.cluster.get_value(), snapshot, bump, token },
+        )
     }
 
     fn view(self, view: &ClusterView) -> AnyView {

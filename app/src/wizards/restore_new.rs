@@ -18,6 +18,7 @@ use leptos::prelude::*;
 use quorate_domain::{
     Problem, ProblemKind, SnapshotId,
     host::HostSummary,
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
     snapshots::{RestoreNewParams, Snapshot},
@@ -82,7 +83,7 @@ fn whole(snapshot: &SnapshotId, bump: BumpFields, form: install_cluster::Form) -
     let install = form.draft().params().map_err(|errors| wrong.extend(errors)).ok();
     match (bump, install) {
         (Some(bump), Some(install)) => {
-            request("restore_new", &RestoreNewParams { snapshot: snapshot.clone(), bump, install })
+            request(OperationKind::RestoreNew, &RestoreNewParams { snapshot: snapshot.clone(), bump, install })
         }
         _ => Err(wrong),
     }

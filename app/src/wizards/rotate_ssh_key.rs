@@ -4,7 +4,7 @@
 use super::{ask, asked, at_once, request};
 use crate::{components::task::Task, navigate::Navigator, routes};
 use leptos::prelude::*;
-use quorate_domain::ssh_key::RotateSshKeyParams;
+use quorate_domain::{operation::OperationKind, ssh_key::RotateSshKeyParams};
 
 /// The page.
 #[component]
@@ -13,7 +13,7 @@ pub(crate) fn RotateSshKey() -> AnyView {
     let (heading, label) =
         if finish { ("Finish the rotation of the SSH key", "Finish") } else { ("Make a new SSH key", "Rotate") };
     let (task, plan) = (Task::new(), RwSignal::new(None));
-    Effect::new(move |_| ask(task, request("rotate_ssh_key", &RotateSshKeyParams { finish }), plan));
+    Effect::new(move |_| ask(task, request(OperationKind::RotateSshKey, &RotateSshKeyParams { finish }), plan));
     let navigator = Navigator::get();
     let back = Callback::new(move |()| navigator.go(routes::SSH_KEY));
     at_once((heading, label), (task, plan), "Trying to enter every host…", back)

@@ -12,6 +12,7 @@ use quorate_domain::{
     ClusterId,
     cluster::ClusterView,
     membership::ShrinkParams,
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
 };
@@ -41,7 +42,7 @@ fn proposed(cluster: &ClusterView) -> String {
 fn shrink(cluster: ClusterId, voters: &str) -> Result<PlanRequest, Vec<FieldError>> {
     let wrong = || vec![FieldError { field: "voters".into(), message: "Give a whole number from 1".into() }];
     let voters = voters.trim().parse().ok().filter(|n| *n > 0).ok_or_else(wrong)?;
-    request("shrink_cluster", &ShrinkParams { cluster, voters, token: String::new() })
+    request(OperationKind::ShrinkCluster, &ShrinkParams { cluster, voters, token: String::new() })
 }
 
 fn form_view(cluster: &ClusterView, voters: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {

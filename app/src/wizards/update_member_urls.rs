@@ -13,6 +13,7 @@ use quorate_domain::{
     cluster::{ClusterView, MemberView},
     host::HostSummary,
     membership::UpdateUrlsParams,
+    operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
 };
@@ -67,7 +68,7 @@ impl Form {
             client_url: typed(self.client_url),
             token: String::new(),
         };
-        request("update_member_urls", &params)
+        request(OperationKind::UpdateMemberUrls, &params)
     }
 }
 

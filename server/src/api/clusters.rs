@@ -15,6 +15,7 @@ use quorate_domain::{
     cluster::{ClusterEvent, ClusterView, Health, MemberView},
     config::MemberConfig,
     journal::MemberJournal,
+    operation::OperationKind,
     patroni::PatroniScope,
     quorum::Tolerance,
     snapshots::Survivors,
@@ -161,7 +162,7 @@ pub async fn list_cluster_survivors(
     Params(query): Params<SurvivorsQuery>,
 ) -> Result<Json<Survivors>, ApiProblem> {
     let about = json!({"cluster": id});
-    let permit = state.console.permit_run(&caller.0, "rescue_cluster", &about).await?;
+    let permit = state.console.permit_run(&caller.0, OperationKind::RescueCluster.name(), &about).await?;
     Ok(Json(state.console.survivors(&permit, &id, query.snapshot.as_ref()).await?))
 }
 

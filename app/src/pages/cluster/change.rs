@@ -12,13 +12,14 @@ use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId, MemberId,
     cluster::{ClusterView, MemberRole, MemberView},
+    operation::OperationKind,
     quorum::Change,
 };
 
 /// One thing that can be done.
 #[derive(Clone, Debug, PartialEq)]
 struct Offer {
-    kind: &'static str,
+    kind: OperationKind,
     label: &'static str,
     /// What it leaves, or why it is not possible.
     words: String,
@@ -41,14 +42,21 @@ fn offers(view: &ClusterView, member: &MemberView) -> Vec<Offer> {
     let healthy = roster.members.iter().any(|m| m.id == member.id && m.healthy);
     let corrupt = view.alarms.iter().any(|alarm| *alarm == format!("CORRUPT on {}", member.name));
     if member.role == MemberRole::Learner {
-        offers.push(offer("promote_member", "Promote", Change::Promote(member.id), Action::RunGuarded));
+        offers.push(offer(OperationKind::PromoteMember, "Promote", Change::Promote(member.id), Action::RunGuarded));
     } else if !healthy || corrupt {
-        let removed = offer("replace_member", "Replace", Change::Remove(member.id), dangerous);
+        let removed = offer(OperationKind::ReplaceMember, "Replace", Change::Remove(member.id), dangerous);
         offers.push(removed);
     } else if view.leader != Some(member.id) {
-        offers.push(offer("move_leader", "Give it the lead", Change::MoveLeader(member.id), Action::RunGuarded));
+        offers.push(offer(
+            OperationKind::MoveLeader,
+            "Give it the lead",
+            Change::MoveLeader(member.id),
+            Action::RunGuarded,
+        ));
     }
-    for (kind, label) in [("rolling_restart", "Restart"), ("update_member_urls", "Change addresses")] {
+    for (kind, label) in
+        [(OperationKind::RollingRestart, "Restart"), (OperationKind::UpdateMemberUrls, "Change addresses")]
+    {
         // Addresses are read at the start only.
         let mut restart = offer(kind, label, Change::Restart(member.id), dangerous);
         if !restart.possible && roster.tolerance().voters <= 2 && roster.tolerance().has_quorum() {
@@ -57,7 +65,7 @@ fn offers(view: &ClusterView, member: &MemberView) -> Vec<Offer> {
         }
         offers.push(restart);
     }
-    offers.push(offer("remove_member", "Remove", Change::Remove(member.id), dangerous));
+    offers.push(offer(OperationKind::RemoveMember, "Remove", Change::Remove(member.id), dangerous));
     offers
 }
 
@@ -116,7 +124,7 @@ mod tests {
     use super::*;
     use crate::sample;
 
-    fn kinds(view: &ClusterView, i: usize) -> Vec<(&'static str, bool)> {
+    fn kinds(view: &ClusterView, i: usize) -> Vec<(OperationKind, bool)> {
         offers(view, &view.members[i]).into_iter().map(|o| (o.kind, o.possible)).collect()
     }
 
@@ -124,13 +132,14 @@ mod tests {
     fn a_leader_a_follower_and_a_dead_member_are_offered_what_suits_them() {
         let view = sample::view("demo", 3, 2);
         let all = |first: &[(&'static str, bool)], others: bool| {
-            let every = ["rolling_restart", "update_member_urls", "remove_member"].map(|kind| (kind, others));
+            let every = [OperationKind::RollingRestart, OperationKind::UpdateMemberUrls, OperationKind::RemoveMember]
+                .map(|kind| (kind, others));
             [first, &every].concat()
         };
         // With one of three down, the two that are left must stay.
         assert_eq!(kinds(&view, 0), all(&[], false));
-        assert_eq!(kinds(&view, 1), all(&[("move_leader", true)], false));
-        assert_eq!(kinds(&view, 2), all(&[("replace_member", true)], true));
+        assert_eq!(kinds(&view, 1), all(&[(OperationKind::MoveLeader, true)], false));
+        assert_eq!(kinds(&view, 2), all(&[(OperationKind::ReplaceMember, true)], true));
         let whole = sample::view("demo", 3, 3);
         assert_eq!(kinds(&whole, 0), all(&[], true));
         assert_eq!(
@@ -143,13 +152,16 @@ mod tests {
     fn a_member_whose_data_is_corrupt_may_be_replaced_alive() {
         let mut view = sample::view("demo", 3, 3);
         view.alarms = vec![format!("CORRUPT on {}", view.members[2].name)];
-        assert_eq!((kinds(&view, 2)[0], kinds(&view, 1)[0]), (("replace_member", true), ("move_leader", true)));
+        assert_eq!(
+            (kinds(&view, 2)[0], kinds(&view, 1)[0]),
+            ((OperationKind::ReplaceMember, true), (OperationKind::MoveLeader, true))
+        );
     }
 
     #[test]
     fn a_learner_may_get_its_vote() {
         let mut view = sample::view("demo", 3, 3);
         view.members[2].role = MemberRole::Learner;
-        assert_eq!(kinds(&view, 2)[0], ("promote_member", true));
+        assert_eq!(kinds(&view, 2)[0], (OperationKind::PromoteMember, true));
     }
 }

@@ -19,6 +19,7 @@ use leptos::prelude::*;
 use quorate_domain::{
     Action,
     config::{Drift, MemberConfig, SeenFile},
+    operation::OperationKind,
 };
 
 /// The page.
@@ -46,7 +47,7 @@ fn configurations(view: ClusterSignal) -> AnyView {
     Effect::new(move |_| {
         read.try_run(());
     });
-    let repair = routes::change(&id, "repair_drift", None);
+    let repair = routes::change(&id, OperationKind::RepairDrift, None);
     let settings = routes::cluster_settings(&id);
     let may = Session::get().may_in(Some(&id), Action::RunDangerous);
     let drifted = move || found.with(|f| f.as_ref().is_some_and(|all| all.iter().any(repairable)));

@@ -22,6 +22,7 @@ use quorate_domain::{
     cluster::ClusterView,
     journal::{Explanation, JournalLine, LineLevel, MemberJournal, Remedy},
     live::LiveMessage,
+    operation::OperationKind,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -254,7 +255,7 @@ fn way(remedy: Option<Remedy>, written: &Written, view: &ClusterView) -> (String
     let own = view.members.iter().find(|m| m.name == *written.member);
     match (remedy, own) {
         (Some(Remedy::ReplaceMember), Some(own)) => {
-            (routes::change(&view.id, "replace_member", Some(own.id)), "Replace this member")
+            (routes::change(&view.id, OperationKind::ReplaceMember, Some(own.id)), "Replace this member")
         }
         (Some(Remedy::Configuration), _) => (routes::cluster_config(&view.id), "To the configuration"),
         (Some(Remedy::Host), _) if written.host.is_some() => {

@@ -4,6 +4,7 @@
 use crate::wizards::{self, MIB};
 use quorate_domain::{
     install::{InstallMember, InstallParams},
+    operation::OperationKind,
     plan::PlanRequest,
     problem::FieldError,
     version::{OFFERED, Version},
@@ -87,7 +88,7 @@ impl Draft {
     /// # Errors
     /// As [`Draft::params`].
     pub(super) fn request(&self) -> Result<PlanRequest, Vec<FieldError>> {
-        wizards::request("install_cluster", &self.params()?)
+        wizards::request(OperationKind::InstallCluster, &self.params()?)
     }
 }
 

@@ -14,7 +14,7 @@ use quorate_domain::{
     cluster::{ClusterEvent, ClusterRecord, ClusterView, Reach},
     config::MemberConfig,
     names::split_url,
-    operation::OutputLine,
+    operation::{OutputLine, References},
     patroni::PatroniScope,
     plan::OperationClass,
     snapshots::Survivors,
@@ -105,9 +105,7 @@ impl Console {
         if self.0.store.cluster(id).await?.is_none() {
             return Err(CoreError::not_found("cluster", id));
         }
-        if let Some(snapshot) = also {
-            self.check_named(permit, &serde_json::json!({ "snapshot": snapshot })).await?;
-        }
+        self.check_references(permit, Some(id), References { hosts: Vec::new(), snapshot: also }).await?;
         Ok(self.runtime()?.engine.survivors(id, also).await?)
     }
 

@@ -15,6 +15,7 @@ use quorate_domain::{
     host::HostSummary,
     host_task::{FinishRemovalParams, HostTask},
     live::LiveMessage,
+    operation::OperationParams,
     operation::{Choice, OperationState},
     plan::Verdict,
 };
@@ -23,8 +24,6 @@ use quorate_store::OperationRow;
 use std::{collections::HashMap, time::Duration};
 use tokio::time::{Instant, MissedTickBehavior};
 
-/// The kind that does a task.
-const KIND: &str = "finish_removal";
 /// How often open tasks are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 /// A host that stays away, or where something is wrong, is asked this seldom in the end.
@@ -256,9 +255,8 @@ impl Console {
             self.note_problem(task, "It waits until the maintenance of its cluster is over").await?;
             return Ok(Outcome::Refused);
         }
-        let params = serde_json::to_value(FinishRemovalParams { task: task.id.clone() })
-            .map_err(|e| CoreError::caused("parameters cannot be written", e))?;
-        let plan = self.runtime()?.engine.plan(KIND, params).await?;
+        let params = OperationParams::FinishRemoval(FinishRemovalParams { task: task.id.clone() });
+        let plan = self.runtime()?.engine.plan(params).await?;
         if let Some(why) = reason(&plan) {
             self.note_problem(task, &why).await?;
             return Ok(Outcome::Refused);

@@ -19,10 +19,10 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, OperationId, Problem,
-    operation::{Choice, OperationDetail, OperationSummary, OutputLine, Progress, choices},
+    operation::{Choice, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, choices},
     plan::{PlanRequest, PlanView},
 };
-use quorate_operations::{OperationError, Plan, PlanError, kinds, runbook};
+use quorate_operations::{OperationError, Plan, PlanError, runbook};
 use quorate_store::OperationRow;
 
 /// How many operations a list has at most.
@@ -34,7 +34,6 @@ impl From<PlanError> for CoreError {
     fn from(error: PlanError) -> Self {
         match error {
             PlanError::Invalid(fields) => Problem::invalid(fields).into(),
-            PlanError::UnknownKind(kind) => Problem::field("kind", format!("There is no operation “{kind}”")).into(),
             PlanError::Shape(why) => Problem::field("params", format!("The parameters are not right: {why}")).into(),
             PlanError::Store(error) => error.into(),
         }
@@ -64,8 +63,7 @@ impl Console {
         kind: &str,
         params: &serde_json::Value,
     ) -> Result<RunPermit, CoreError> {
-        let kind = kinds::find(kind).ok_or_else(|| PlanError::UnknownKind(kind.to_owned()))?;
-        self.permit_class(actor, kind.class(), scope_of(named_cluster(params).as_ref())).await
+        self.permit_class(actor, kind_named(kind)?.traits().class, scope_of(named_cluster(params).as_ref())).await
     }
 
     /// Looks at the facts and answers the plan. Changes nothing.
@@ -83,9 +81,11 @@ impl Console {
         kind: &str,
         params: serde_json::Value,
     ) -> Result<Plan, CoreError> {
-        self.check_keys(permit.actor(), kind, &params).await?;
-        self.check_named(permit, &params).await?;
-        let plan = self.runtime()?.engine.plan(kind, params).await?;
+        let cluster = named_cluster(&params);
+        let params = kind_named(kind)?.params(&params).map_err(|error| PlanError::Shape(error.to_string()))?;
+        self.check_keys(permit.actor(), &params).await?;
+        self.check_references(permit, cluster.as_ref(), params.references()).await?;
+        let plan = self.runtime()?.engine.plan(params).await?;
         if plan.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));
         }
@@ -220,6 +220,10 @@ impl Console {
     pub(crate) async fn operation_summary(&self, id: &OperationId) -> Result<OperationSummary, CoreError> {
         self.0.store.operation_summary(id).await?.ok_or_else(|| CoreError::not_found("operation", id))
     }
+}
+
+fn kind_named(name: &str) -> Result<OperationKind, Problem> {
+    OperationKind::parse(name).ok_or_else(|| Problem::field("kind", format!("There is no operation “{name}”")))
 }
 
 fn stored(json: &str) -> Result<PlanView, CoreError> {

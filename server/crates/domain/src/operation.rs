@@ -2,9 +2,11 @@
 //! the log alone (`progress`); the column in the database is a cache of it. Running lives in `operations`.
 
 mod counted;
+mod kind;
 mod progress;
 
 pub use counted::{Counted, thousands};
+pub use kind::{OperationKind, OperationParams, References, Traits};
 pub use progress::{Progress, choices};
 
 use crate::{

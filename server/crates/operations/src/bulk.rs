@@ -4,7 +4,6 @@
 use crate::{
     context::Planner,
     effect::{ClusterTarget, Effect, KeysCall, below},
-    kinds::Kind,
     plan::{Lane, Plan, Step},
     steps::Part,
 };
@@ -12,6 +11,7 @@ use quorate_domain::{
     KeyFileId,
     cluster::ClusterRecord,
     keys::{ImportMode, ImportWhat, Key},
+    operation::OperationKind,
     operation::thousands,
     plan::{Check, Verdict},
     wide::Wide,
@@ -331,10 +331,10 @@ impl<'a> Records<'a> {
 }
 
 /// A plan about keys of a cluster, with the completed parameters; it touches no host.
-pub(crate) fn plan(kind: &dyn Kind, record: &ClusterRecord, title: String, params: Value) -> Plan {
+pub(crate) fn plan(kind: OperationKind, record: &ClusterRecord, title: String, params: Value) -> Plan {
     Plan {
         kind: kind.name().into(),
-        kind_version: kind.version(),
+        kind_version: kind.traits().version,
         title,
         params,
         cluster: Some(record.id.clone()),
@@ -345,7 +345,7 @@ pub(crate) fn plan(kind: &dyn Kind, record: &ClusterRecord, title: String, param
         warnings: Vec::new(),
         point_of_no_return: None,
         expected_seconds: 2,
-        class: kind.class(),
+        class: kind.traits().class,
         confirm: None,
         logins: Vec::new(),
     }

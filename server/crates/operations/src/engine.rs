@@ -16,12 +16,11 @@ use lanes::Unended;
 use quorate_domain::{
     ClusterId, OperationId, SnapshotId,
     config::MemberConfig,
-    operation::{LogKind, OperationState, Progress, StepState},
+    operation::{LogKind, OperationParams, OperationState, Progress, StepState},
     patroni::PatroniScope,
     snapshots::Survivors,
 };
 use quorate_store::{NewOperation, OperationRow, Store, StoreError};
-use serde_json::Value;
 use std::{
     collections::HashSet,
     sync::{
@@ -110,11 +109,11 @@ impl Engine {
     /// Looks at the facts and makes a plan. Changes nothing.
     ///
     /// # Errors
-    /// Unknown kind, or parameters that cannot be right.
-    pub async fn plan(&self, kind: &str, params: Value) -> Result<Plan, PlanError> {
-        let kind = kinds::find(kind).ok_or_else(|| PlanError::UnknownKind(kind.to_owned()))?;
-        let mut plan = kind.plan(&self.0.planner, params).await?;
-        self.0.planner.warn_of_patroni(kind.as_ref(), &mut plan).await;
+    /// Parameters that cannot be right.
+    pub async fn plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
+        let kind = params.kind();
+        let mut plan = kinds::plan(&self.0.planner, params).await?;
+        self.0.planner.warn_of_patroni(kind, &mut plan).await;
         Ok(plan)
     }
 
@@ -207,8 +206,7 @@ impl Engine {
                 kind_version: row.kind_version,
             })
             .collect();
-        let known = |kind: &str, version| kinds::find(kind).is_some_and(|k| k.version() == version);
-        let decided = recovery::plan(&unfinished, known);
+        let decided = recovery::plan(&unfinished, kinds::is_known);
         for decision in &decided {
             match decision {
                 Recover::Resume(id) => {
@@ -412,8 +410,7 @@ pub fn parse_plan(row: &OperationRow) -> Result<Plan, OperationError> {
 
 /// The plan of a row, if this console can run it; the error says in words why not.
 pub(crate) fn runnable(row: &OperationRow) -> Result<Plan, String> {
-    let known = kinds::find(&row.kind).is_some_and(|kind| kind.version() == row.kind_version);
-    if !known {
+    if !kinds::is_known(&row.kind, row.kind_version) {
         let (version, kind) = (row.kind_version, &row.kind);
         return Err(format!(
             "This console does not know version {version} of {kind}: hand it over, and use its runbook"

@@ -11,9 +11,6 @@ pub enum PlanError {
     /// The parameters are not right; messages belong at fields.
     #[error("the parameters are not valid")]
     Invalid(Vec<FieldError>),
-    /// No kind of this name.
-    #[error("there is no operation “{0}”")]
-    UnknownKind(String),
     /// The parameters are not of the kind's shape.
     #[error("the parameters do not have the shape of this operation: {0}")]
     Shape(String),

@@ -1,5 +1,4 @@
-//! The kinds of operations, by name. Invariant: a kind is one file under `kinds/`, found by its name here, in the
-//! wizards and in the end-to-end tests.
+//! One planner for each kind of operation. A planner changes nothing; the engine runs the plan.
 
 pub mod add_member;
 pub mod adopt_cluster;
@@ -25,90 +24,83 @@ pub mod uninstall_cluster;
 pub mod update_member_urls;
 
 use crate::{context::Planner, error::PlanError, membership::Scene, plan::Plan};
-use async_trait::async_trait;
-use quorate_domain::{names::check_name, patroni::Gap, plan::OperationClass};
-use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value;
+use futures::future::BoxFuture;
+use quorate_domain::{
+    names::check_name,
+    operation::{OperationKind, OperationParams},
+    patroni::Gap,
+};
+use serde::Serialize;
 
-/// One kind of operation: makes plans; running them is the engine's work.
-#[async_trait]
-pub trait Kind: Send + Sync {
-    /// Its name in URLs and rows.
-    fn name(&self) -> &'static str;
-
-    /// Rises when the meaning of its effects changes.
-    fn version(&self) -> u32;
-
-    /// How much it can harm.
-    fn class(&self) -> OperationClass;
-
-    /// Looks at the facts and makes the plan. Changes nothing; dropping the future leaves nothing behind.
-    ///
-    /// # Errors
-    /// Parameters that cannot be right. Facts that forbid a start are failed checks of the plan, not errors.
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError>;
-
-    /// Whether a start hands over another operation of the same cluster that rests stuck, instead of being refused.
-    fn takes_over(&self) -> bool {
-        false
-    }
-
-    /// Whether it takes away or replaces what a cluster holds, with the completed parameters of a plan, whoever may run it.
-    fn deletes(&self, _params: &Value) -> bool {
-        false
-    }
-
-    /// For how long a client may wait for its writes while `plan` runs.
-    fn gap(&self, _plan: &Plan) -> Gap {
-        Gap::HANDOVER
+/// Makes the plan. Invalid parameters are errors; unmet preconditions are failed checks of the plan.
+pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, Result<Plan, PlanError>> {
+    use OperationParams as P;
+    match params {
+        P::AddMember(params) => Box::pin(add_member::plan(planner, params)),
+        P::AdoptCluster(params) => Box::pin(adopt_cluster::plan(planner, params)),
+        P::CopyKeys(params) => Box::pin(copy_keys::plan(planner, params)),
+        P::DeleteKeys(params) => Box::pin(delete_keys::plan(planner, params)),
+        P::EditSettings(params) => Box::pin(edit_settings::plan(planner, params)),
+        P::FinishRemoval(params) => Box::pin(finish_removal::plan(planner, params)),
+        P::ImportKeys(params) => Box::pin(import_keys::plan(planner, params)),
+        P::InstallCluster(params) => Box::pin(install_cluster::plan(planner, params)),
+        P::MoveLeader(params) => Box::pin(move_leader::plan(planner, params)),
+        P::PromoteMember(params) => Box::pin(promote_member::plan(planner, params)),
+        P::RemoveMember(params) => Box::pin(remove_member::plan(planner, params)),
+        P::RepairDrift(params) => Box::pin(repair_drift::plan(planner, params)),
+        P::ReplaceMember(params) => Box::pin(replace_member::plan(planner, params)),
+        P::RescueCluster(params) => Box::pin(rescue_cluster::plan(planner, params)),
+        P::RestoreInPlace(params) => Box::pin(restore_in_place::plan(planner, params)),
+        P::RestoreNew(params) => Box::pin(restore_new::plan(planner, params)),
+        P::ReturnFromRestore(params) => Box::pin(return_from_restore::plan(planner, params)),
+        P::RollingRestart(params) => Box::pin(rolling_restart::plan(planner, params)),
+        P::RotateSshKey(params) => Box::pin(rotate_ssh_key::plan(planner, params)),
+        P::ShrinkCluster(params) => Box::pin(shrink_cluster::plan(planner, params)),
+        P::UninstallCluster(params) => Box::pin(uninstall_cluster::plan(planner, params)),
+        P::UpdateMemberUrls(params) => Box::pin(update_member_urls::plan(planner, params)),
     }
 }
 
-/// For members without a spare, whose restart a person declared by typing the cluster's name; otherwise one hands over.
-fn gap_of_restarts(plan: &Plan) -> Gap {
-    if plan.confirm.is_some() { Gap::Seconds(10) } else { Gap::HANDOVER }
+/// How long a client's writes can be interrupted while `plan` runs.
+pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
+    use OperationKind as K;
+    match kind {
+        // A restart needs a typed confirmation if no voter can take over.
+        K::AddMember | K::EditSettings | K::RollingRestart | K::UpdateMemberUrls => {
+            if plan.confirm.is_some() {
+                Gap::Seconds(10)
+            } else {
+                Gap::HANDOVER
+            }
+        }
+        // These wait for a user to open the cluster.
+        K::RescueCluster | K::RestoreInPlace => Gap::Seconds(600),
+        K::ReturnFromRestore => Gap::Seconds(60),
+        K::UninstallCluster => Gap::ForGood,
+        K::AdoptCluster
+        | K::CopyKeys
+        | K::DeleteKeys
+        | K::FinishRemoval
+        | K::ImportKeys
+        | K::InstallCluster
+        | K::MoveLeader
+        | K::PromoteMember
+        | K::RemoveMember
+        | K::RepairDrift
+        | K::ReplaceMember
+        | K::RestoreNew
+        | K::RotateSshKey
+        | K::ShrinkCluster => Gap::HANDOVER,
+    }
 }
 
-/// Every kind of this console.
-pub fn all() -> Vec<Box<dyn Kind>> {
-    vec![
-        Box::new(add_member::AddMember),
-        Box::new(adopt_cluster::AdoptCluster),
-        Box::new(copy_keys::CopyKeys),
-        Box::new(delete_keys::DeleteKeys),
-        Box::new(edit_settings::EditSettings),
-        Box::new(finish_removal::FinishRemoval),
-        Box::new(import_keys::ImportKeys),
-        Box::new(install_cluster::InstallCluster),
-        Box::new(move_leader::MoveLeader),
-        Box::new(promote_member::PromoteMember),
-        Box::new(remove_member::RemoveMember),
-        Box::new(repair_drift::RepairDrift),
-        Box::new(replace_member::ReplaceMember),
-        Box::new(rescue_cluster::RescueCluster),
-        Box::new(restore_in_place::RestoreInPlace),
-        Box::new(restore_new::RestoreNew),
-        Box::new(return_from_restore::ReturnFromRestore),
-        Box::new(rolling_restart::RollingRestart),
-        Box::new(rotate_ssh_key::RotateSshKey),
-        Box::new(shrink_cluster::ShrinkCluster),
-        Box::new(uninstall_cluster::UninstallCluster),
-        Box::new(update_member_urls::UpdateMemberUrls),
-    ]
-}
-
-/// The kind of this name.
-pub fn find(name: &str) -> Option<Box<dyn Kind>> {
-    all().into_iter().find(|k| k.name() == name)
-}
-
-/// Reads the parameters of a kind.
-fn params_of<T: DeserializeOwned>(params: Value) -> Result<T, PlanError> {
-    serde_json::from_value(params).map_err(|e| PlanError::Shape(e.to_string()))
+/// Whether this release can run a stored plan of this kind and version.
+pub(crate) fn is_known(name: &str, version: u32) -> bool {
+    OperationKind::parse(name).is_some_and(|kind| kind.traits().version == version)
 }
 
 /// A plan of `kind` about the cluster of `scene`, with the completed parameters and no steps yet.
-fn done(kind: &dyn Kind, scene: &Scene, title: String, params: &impl Serialize) -> Result<Plan, PlanError> {
+fn done(kind: OperationKind, scene: &Scene, title: String, params: &impl Serialize) -> Result<Plan, PlanError> {
     let params = serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?;
     Ok(scene.plan(kind, title, params))
 }

@@ -5,14 +5,14 @@ use crate::{
     context::Planner,
     effect::{ClusterTarget, MemberTarget},
     error::PlanError,
-    kinds::Kind,
-    membership,
+    kinds, membership,
     plan::Plan,
 };
 use futures::future::select_ok;
 use quorate_domain::{
     ClusterId,
     cluster::{ClusterMemberRecord, ClusterRecord},
+    operation::OperationKind,
     patroni::{self, PatroniScope},
 };
 use std::time::Duration;
@@ -46,10 +46,10 @@ impl Planner {
     }
 
     /// Adds to `plan` what Patroni makes of it.
-    pub(crate) async fn warn_of_patroni(&self, kind: &dyn Kind, plan: &mut Plan) {
+    pub(crate) async fn warn_of_patroni(&self, kind: OperationKind, plan: &mut Plan) {
         let Some(cluster) = &plan.cluster else { return };
         match self.patroni(cluster).await {
-            Ok(scopes) => plan.warnings.extend(patroni::warnings(&scopes, kind.gap(plan))),
+            Ok(scopes) => plan.warnings.extend(patroni::warnings(&scopes, kinds::gap(kind, plan))),
             Err(error) => tracing::debug!(%cluster, %error, "it is not known whether Patroni uses the cluster"),
         }
     }

@@ -126,7 +126,9 @@ async fn nothing_that_was_released_disappears_and_no_new_input_is_required() {
     let mut command = quorate_server::cli::command();
     command.build();
     command_line("quorate", &command, &mut current);
-    current.extend(quorate_operations::kinds::all().iter().map(|kind| format!("operation kind {}", kind.name())));
+    current.extend(
+        quorate_domain::operation::OperationKind::ALL.iter().map(|kind| format!("operation kind {}", kind.name())),
+    );
     current.extend(config_keys());
     current.extend(make_targets());
     current.extend(other_routes(&keys.app).await);

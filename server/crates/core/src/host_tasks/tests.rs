@@ -100,7 +100,7 @@ async fn a_stuck_fence_goes_on_in_the_name_of_the_console_and_one_that_works_is_
     let store = &console.0.store;
     console.bring_up().await.expect("up");
     let plan = Plan {
-        kind: KIND.into(),
+        kind: "finish_removal".into(),
         kind_version: 1,
         title: "finish it".into(),
         params: serde_json::json!({}),

@@ -12,10 +12,10 @@ use crate::{
 };
 use quorate_domain::{
     Action, ClusterId, KeyFileId, OperationId, Problem, ProblemKind, Scope,
-    keys::{CopyKeysParams, DeleteKeysParams, ImportKeysParams, Key},
+    keys::{CopyKeysParams, Key},
+    operation::{OperationKind, OperationParams},
 };
 use quorate_operations::Plan;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Where keys lie that an operation works on.
@@ -30,18 +30,14 @@ pub(crate) struct KeyPlace {
 /// cannot be read.
 pub(crate) fn places(kind: &str, params: &Value) -> Option<Vec<KeyPlace>> {
     let place = |cluster, prefix| KeyPlace { cluster, prefix };
-    Some(match kind {
-        "delete_keys" => {
-            read(params).map(|of: DeleteKeysParams| vec![place(of.cluster, of.prefix)]).unwrap_or_default()
-        }
-        "copy_keys" => {
-            let Some(of) = read::<CopyKeysParams>(params) else { return Some(Vec::new()) };
+    let kind = OperationKind::parse(kind).filter(|kind| kind.traits().changes_keys)?;
+    Some(match kind.params(params) {
+        Ok(OperationParams::DeleteKeys(of)) => vec![place(of.cluster, of.prefix)],
+        Ok(OperationParams::CopyKeys(of)) => {
             vec![place(of.cluster.clone(), of.target().clone()), place(of.from, of.prefix)]
         }
-        "import_keys" => read(params)
-            .map(|of: ImportKeysParams| vec![place(of.cluster, of.prefix.unwrap_or_default())])
-            .unwrap_or_default(),
-        _ => return None,
+        Ok(OperationParams::ImportKeys(of)) => vec![place(of.cluster, of.prefix.unwrap_or_default())],
+        _ => Vec::new(),
     })
 }
 
@@ -58,9 +54,9 @@ impl Console {
         start: &AuditDraft,
     ) -> Result<Option<AuditDraft>, CoreError> {
         let Some(places) = places(&plan.kind, &plan.params) else { return Ok(None) };
-        let action = match plan.kind.as_str() {
-            "delete_keys" => "key.delete_prefix",
-            "copy_keys" => "key.copy",
+        let action = match OperationKind::parse(&plan.kind) {
+            Some(OperationKind::DeleteKeys) => "key.delete_prefix",
+            Some(OperationKind::CopyKeys) => "key.copy",
             _ => "key.import",
         };
         let (mut object, mut detail) = (plan.cluster_name.clone(), id.to_string());
@@ -74,28 +70,28 @@ impl Console {
         Ok(Some(start.same_actor(action, &object).detail(&detail)))
     }
 
-    /// Refuses whoever may not do with keys what an operation of this kind would do. Other kinds, and parameters that cannot be
-    /// read, are nobody's to refuse here.
+    /// Refuses whoever may not do with keys what an operation of this kind would do. A new kind that changes keys
+    /// is refused until it is listed here.
     ///
     /// # Errors
     /// `Forbidden`, with an audit row; `Invalid` at `file` for one that is not kept.
-    pub(crate) async fn check_keys(&self, actor: &Actor, kind: &str, params: &Value) -> Result<(), CoreError> {
+    pub(crate) async fn check_keys(&self, actor: &Actor, params: &OperationParams) -> Result<(), CoreError> {
         let below = |cluster: &ClusterId, prefix: &Key| Scope::Keys(cluster.clone(), prefix.0.clone());
-        match kind {
-            "delete_keys" => {
-                let Some(params) = read::<DeleteKeysParams>(params) else { return Ok(()) };
+        match params {
+            OperationParams::DeleteKeys(params) => {
                 self.permit::<act::DeleteKeys>(actor, below(&params.cluster, &params.prefix)).await?;
             }
-            "copy_keys" => {
-                let Some(params) = read::<CopyKeysParams>(params) else { return Ok(()) };
+            OperationParams::CopyKeys(params) => {
                 self.permit::<act::WriteKeys>(actor, below(&params.cluster, params.target())).await?;
                 self.permit::<act::ReadValues>(actor, below(&params.from, &params.prefix)).await?;
-                self.check_masks(&params).await?;
+                self.check_masks(params).await?;
             }
-            "import_keys" => {
-                let Some(params) = read::<ImportKeysParams>(params) else { return Ok(()) };
+            OperationParams::ImportKeys(params) => {
                 self.permit::<act::WriteKeys>(actor, Scope::Cluster(params.cluster.clone())).await?;
                 self.check_file(actor, &params.cluster, &params.file).await?;
+            }
+            other if other.kind().traits().changes_keys => {
+                return Err(CoreError::internal("this kind of operation has no key authorization"));
             }
             _ => {}
         }
@@ -155,8 +151,4 @@ impl Console {
         }
         Ok(())
     }
-}
-
-fn read<T: DeserializeOwned>(params: &Value) -> Option<T> {
-    serde_json::from_value(params.clone()).ok()
 }

@@ -6,7 +6,9 @@ use crate::{
     error::CoreError,
     permit::{RunPermit, scope_of},
 };
-use quorate_domain::{Action, ClusterId, HostId, Problem, ProblemKind, Scope, SnapshotId, cluster::ClusterRecord};
+use quorate_domain::{
+    Action, ClusterId, HostId, Problem, ProblemKind, Scope, cluster::ClusterRecord, operation::References,
+};
 use serde_json::Value;
 
 impl Console {
@@ -14,26 +16,27 @@ impl Console {
     ///
     /// # Errors
     /// `Forbidden`; `NotFound` for a snapshot of a cluster that is not seen. Both leave an audit row.
-    pub(crate) async fn check_named(&self, permit: &RunPermit, params: &Value) -> Result<(), CoreError> {
-        let (mut hosts, mut snapshots) = (Vec::new(), Vec::new());
-        each_text(params, &mut |text| {
-            hosts.extend(text.parse::<HostId>());
-            snapshots.extend(text.parse::<SnapshotId>());
-        });
+    pub(crate) async fn check_references(
+        &self,
+        permit: &RunPermit,
+        cluster: Option<&ClusterId>,
+        References { hosts, snapshot }: References<'_>,
+    ) -> Result<(), CoreError> {
         let mut known = Vec::new();
         for host in hosts {
-            // A name can look like an id.
-            known.extend(self.0.store.host(&host).await?.map(|host| host.id));
+            // The planner reports a host that does not exist.
+            known.extend(self.0.store.host(host).await?.map(|host| host.id));
         }
         if !known.is_empty() {
-            let cluster = self.known_cluster(named_cluster(params).as_ref()).await?;
+            let cluster = self.known_cluster(cluster).await?;
             self.check_hosts(permit, cluster.as_ref(), &known).await?;
         }
-        for id in snapshots {
-            let Some(snapshot) = self.0.store.snapshot(&id).await? else { continue };
+        if let Some(id) = snapshot
+            && let Some(snapshot) = self.0.store.snapshot(id).await?
+        {
             let rights = &permit.actor().rights;
             if !rights.sees_of(snapshot.whose()) {
-                return Err(CoreError::not_found("snapshot", &id));
+                return Err(CoreError::not_found("snapshot", id));
             }
             if !rights.allows(Action::ReadSnapshots, &scope_of(snapshot.whose())) {
                 let why = format!("A restore takes the right to read {}: be an admin in its cluster", snapshot.name);
@@ -93,28 +96,4 @@ impl Console {
 /// The cluster that parameters name, if they name one.
 pub(super) fn named_cluster(params: &Value) -> Option<ClusterId> {
     params.get("cluster").and_then(|id| id.as_str()?.parse().ok())
-}
-
-/// Tells `on` of each text in `value`.
-fn each_text(value: &Value, on: &mut impl FnMut(&str)) {
-    match value {
-        Value::String(text) => on(text),
-        Value::Array(items) => items.iter().for_each(|item| each_text(item, on)),
-        Value::Object(fields) => fields.values().for_each(|field| each_text(field, on)),
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ids_are_found_wherever_they_stand() {
-        let params = serde_json::json!({"a": "x", "members": [{"host": "h-1"}, {"host": "h-2"}], "n": 1, "deep": {"s": ["sn-1"]}});
-        let mut texts = Vec::new();
-        each_text(&params, &mut |text| texts.push(text.to_owned()));
-        texts.sort();
-        assert_eq!(texts, ["h-1", "h-2", "sn-1", "x"]);
-    }
 }

@@ -5,10 +5,10 @@
 use crate::{approvals::Approving, audit::AuditDraft, console::Console, error::CoreError, permit::RunPermit};
 use quorate_domain::{
     ClusterId, OperationId, Problem, ProblemKind, UserId, approval,
-    operation::{Choice, OperationState},
+    operation::{Choice, OperationKind, OperationState},
     plan::{PlanView, StartOutcome, StartRequest},
 };
-use quorate_operations::{Plan, kinds, render};
+use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};
 
 /// By whom a plan becomes an operation.
@@ -100,7 +100,7 @@ impl Console {
 
     /// Operations of the plan's own cluster that rest stuck, where its kind takes them over: they end with its start.
     async fn taken_over(&self, plan: &Plan) -> Result<Vec<OperationRow>, CoreError> {
-        if !kinds::find(&plan.kind).is_some_and(|kind| kind.takes_over()) {
+        if !OperationKind::parse(&plan.kind).is_some_and(|kind| kind.traits().takes_over) {
             return Ok(Vec::new());
         }
         let mut stuck = self.0.store.unfinished_operations().await?;
@@ -215,7 +215,10 @@ pub(crate) async fn whatever_the_caller_does(
 
 /// Whether a cluster's two-person rule covers the start of `plan`.
 fn covered(plan: &Plan) -> bool {
-    let deletes = kinds::find(&plan.kind).is_some_and(|kind| kind.deletes(&plan.params));
+    let deletes = OperationKind::parse(&plan.kind).is_some_and(|kind| match kind.params(&plan.params) {
+        Ok(params) => params.destroys_keys(),
+        Err(_) => kind.traits().changes_keys,
+    });
     approval::covers(plan.class, plan.confirm.is_some(), deletes)
 }
 

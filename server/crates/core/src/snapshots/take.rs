@@ -17,6 +17,7 @@ use quorate_domain::{
     ClusterId, OperationId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId,
     cluster::{ClusterRecord, ClusterView, MemberView},
     live::LiveMessage,
+    operation::OperationKind,
     snapshots::{Manifest, Origin, Snapshot, SnapshotState},
     wide::Wide,
 };
@@ -29,8 +30,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Operations beside which no snapshot is begun: they take their own, and what comes in between is neither old nor new.
-const ALONE: [&str; 3] = ["restore_", "rescue_", "return_"];
 /// How often tabs and the row are told how far one is.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 /// How long until the database is asked again that could not be written.
@@ -221,7 +220,8 @@ impl Console {
         let mut tx = self.0.store.begin().await?;
         let working = tx.unfinished_operation_on(&order.cluster).await?;
         tx.rollback().await?;
-        let Some(operation) = working.filter(|row| ALONE.iter().any(|kind| row.kind.starts_with(kind))) else {
+        let blocks = |kind: &str| OperationKind::parse(kind).is_some_and(|kind| kind.traits().blocks_snapshots);
+        let Some(operation) = working.filter(|row| blocks(&row.kind)) else {
             return Ok(());
         };
         match &order.origin {

@@ -11,7 +11,7 @@ use crate::{
 };
 use quorate_domain::{
     HostId, OperationId, SecretId, SshKeyId, Timestamp, console_backup::ConsoleSchedule, host::HostSummary,
-    host_history::HostEventKind, live::LiveMessage,
+    host_history::HostEventKind, live::LiveMessage, operation::OperationKind,
 };
 use quorate_operations::effect::{SshKeyWork, WhichKey};
 use quorate_remote::{ConsoleKey, RemoteError};
@@ -24,8 +24,6 @@ use tokio::sync::Semaphore;
 const SSH_KEY: &str = "ssh_key";
 /// The setting that says who changed it last.
 const RENEWED: &str = "ssh_key_renewed";
-/// The kind of operation that changes it.
-const KIND: &str = "rotate_ssh_key";
 /// What rows of the audit trail about it are about.
 const OBJECT: &str = "console's SSH key";
 /// So many hosts are worked on at once: each costs some ssh processes.
@@ -102,7 +100,14 @@ impl Console {
 
     /// Refuses to forget a key of before while a rotation may need it.
     pub(super) async fn no_rotation_runs(&self) -> Result<(), CoreError> {
-        match self.0.store.unfinished_operations().await?.into_iter().find(|row| row.kind == KIND) {
+        match self
+            .0
+            .store
+            .unfinished_operations()
+            .await?
+            .into_iter()
+            .find(|row| row.kind == OperationKind::RotateSshKey.name())
+        {
             Some(row) => {
                 Err(CoreError::conflict(format!("Operation {} works with this key; wait until it has ended", row.id)))
             }

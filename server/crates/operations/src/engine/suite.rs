@@ -421,7 +421,7 @@ fn plans() -> Vec<Plan> {
         update_member_urls::tests::sample_plan(),
     ];
     let sampled: BTreeSet<&str> = plans.iter().map(|plan| plan.kind.as_str()).collect();
-    let all = crate::kinds::all();
+    let all = quorate_domain::operation::OperationKind::ALL;
     assert_eq!(sampled, all.iter().map(|kind| kind.name()).collect(), "every kind goes through the suite");
     plans
 }

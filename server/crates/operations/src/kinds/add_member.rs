@@ -1,6 +1,5 @@
 //! Adds members to a cluster, one after another: each joins as a learner and gets its vote once it has the log.
 
-use super::{Kind, gap_of_restarts, params_of};
 use crate::{
     context::Planner,
     error::PlanError,
@@ -11,96 +10,70 @@ use crate::{
     plan::Plan,
     provision::login,
 };
-use async_trait::async_trait;
 use quorate_domain::{
     membership::AddMemberParams,
-    patroni::Gap,
-    plan::OperationClass,
+    operation::OperationKind,
     quorum::{Change, Tolerance},
 };
-use serde_json::Value;
 
-/// The kind `add_member`.
-pub struct AddMember;
+const KIND: OperationKind = OperationKind::AddMember;
 
-#[async_trait]
-impl Kind for AddMember {
-    fn name(&self) -> &'static str {
-        "add_member"
+pub(super) async fn plan(planner: &Planner, mut params: AddMemberParams) -> Result<Plan, PlanError> {
+    let errors = params.validate();
+    if !errors.is_empty() {
+        return Err(PlanError::Invalid(errors));
     }
-
-    fn version(&self) -> u32 {
-        1
+    let scene = Scene::look(planner, &params.cluster).await?;
+    super::token(planner, &mut params.token)?;
+    if scene.seen.is_err() {
+        return super::done(KIND, &scene, "Add a member".into(), &params);
     }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    fn gap(&self, plan: &Plan) -> Gap {
-        gap_of_restarts(plan)
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: AddMemberParams = params_of(params)?;
-        let errors = params.validate();
-        if !errors.is_empty() {
-            return Err(PlanError::Invalid(errors));
-        }
-        let scene = Scene::look(planner, &params.cluster).await?;
-        super::token(planner, &mut params.token)?;
-        if scene.seen.is_err() {
-            return super::done(self, &scene, "Add a member".into(), &params);
-        }
-        let wish = Wish {
-            members: &mut params.members,
-            source: params.source.clone(),
-            download_url: &mut params.download_url,
-            token: &params.token,
-            leaving: &[],
-        };
-        let joining = join::look(planner, &scene, wish).await?;
-        self.compose(&scene, &params, &joining)
-    }
+    let wish = Wish {
+        members: &mut params.members,
+        source: params.source.clone(),
+        download_url: &mut params.download_url,
+        token: &params.token,
+        leaving: &[],
+    };
+    let joining = join::look(planner, &scene, wish).await?;
+    compose(&scene, &params, &joining)
 }
 
-impl AddMember {
-    fn compose(&self, scene: &Scene, params: &AddMemberParams, joining: &Joining) -> Result<Plan, PlanError> {
-        let names: Vec<&str> = params.members.iter().map(|m| m.name.as_str()).collect();
-        let mut plan = super::done(self, scene, format!("{}: add {}", scene.record.name, names.join(", ")), params)?;
-        let advice = "Choose Replace for a member that is down, or bring it back; promote or remove a learner first";
-        plan.checks.push(scene.ruling("", &Change::AddLearner, advice));
-        plan.checks.extend(joining.checks.iter().cloned());
-        plan.warnings = warnings(scene, params, joining);
-        plan.steps = joining.steps(scene, params.leave_as_learner);
-        let (all, new) = (params.members.len(), joining.hosts());
-        let wanted = joining.initial_cluster(scene, all);
-        let (others, checks, hosts) = membership::update_others(scene, &[], &wanted, &params.token);
-        plan.checks.extend(checks);
-        plan.steps.extend(others);
-        plan.hosts = new.iter().map(|h| h.id.clone()).chain(hosts).collect();
-        let target = joining.target(scene, all);
-        if params.restart_others {
-            let new = if params.leave_as_learner { 0 } else { all };
-            let outage = membership::restart_is_an_outage(scene, new);
-            let reached = scene.leader_last(|_| true).into_iter().filter_map(|seat| Some((seat, seat.place()?)));
-            for (seat, place) in reached {
-                plan.steps.push(membership::restart_step(&target, &scene.down(), seat, place, outage));
-            }
-            if outage {
-                plan.warnings.push("Writes stop while each of the others restarts: there is no voter to spare.".into());
-                plan.confirm = Some(scene.record.name.clone());
-            }
+fn compose(scene: &Scene, params: &AddMemberParams, joining: &Joining) -> Result<Plan, PlanError> {
+    let names: Vec<&str> = params.members.iter().map(|m| m.name.as_str()).collect();
+    let mut plan = super::done(KIND, scene, format!("{}: add {}", scene.record.name, names.join(", ")), params)?;
+    let advice = "Choose Replace for a member that is down, or bring it back; promote or remove a learner first";
+    plan.checks.push(scene.ruling("", &Change::AddLearner, advice));
+    plan.checks.extend(joining.checks.iter().cloned());
+    plan.warnings = warnings(scene, params, joining);
+    plan.steps = joining.steps(scene, params.leave_as_learner);
+    let (all, new) = (params.members.len(), joining.hosts());
+    let wanted = joining.initial_cluster(scene, all);
+    let (others, checks, hosts) = membership::update_others(scene, &[], &wanted, &params.token);
+    plan.checks.extend(checks);
+    plan.steps.extend(others);
+    plan.hosts = new.iter().map(|h| h.id.clone()).chain(hosts).collect();
+    let target = joining.target(scene, all);
+    if params.restart_others {
+        let new = if params.leave_as_learner { 0 } else { all };
+        let outage = membership::restart_is_an_outage(scene, new);
+        let reached = scene.leader_last(|_| true).into_iter().filter_map(|seat| Some((seat, seat.place()?)));
+        for (seat, place) in reached {
+            plan.steps.push(membership::restart_step(&target, &scene.down(), seat, place, outage));
         }
-        let mut learners = scene.learners();
-        if params.leave_as_learner {
-            learners.extend(names.iter().map(|name| (*name).to_owned()));
+        if outage {
+            plan.warnings.push("Writes stop while each of the others restarts: there is no voter to spare.".into());
+            plan.confirm = Some(scene.record.name.clone());
         }
-        plan.steps.push(membership::verify_step(&target, &scene.down(), &learners, &params.token));
-        plan.logins.extend(new.iter().map(login));
-        plan.expected_seconds = 10 + 5 * u32::try_from(all).unwrap_or(1);
-        Ok(plan)
     }
+    let mut learners = scene.learners();
+    if params.leave_as_learner {
+        learners.extend(names.iter().map(|name| (*name).to_owned()));
+    }
+    plan.steps.push(membership::verify_step(&target, &scene.down(), &learners, &params.token));
+    plan.logins.extend(new.iter().map(login));
+    plan.expected_seconds = 10 + 5 * u32::try_from(all).unwrap_or(1);
+    Ok(plan)
 }
 
 fn warnings(scene: &Scene, params: &AddMemberParams, joining: &Joining) -> Vec<String> {
@@ -127,7 +100,7 @@ pub(crate) mod tests {
         params.members[0].name = "lab4".into();
         params.token = "20261125-ab12cd34".into();
         edit(&mut params);
-        AddMember.compose(scene, &params, &joining).expect("a plan")
+        compose(scene, &params, &joining).expect("a plan")
     }
 
     /// A fourth member joins three.

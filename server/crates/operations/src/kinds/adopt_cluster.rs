@@ -3,7 +3,6 @@
 
 mod look;
 
-use super::{Kind, params_of};
 use crate::{
     context::Planner,
     effect::{Effect, NewCluster, Place},
@@ -12,84 +11,64 @@ use crate::{
     provision::login,
     steps::Part,
 };
-use async_trait::async_trait;
 use look::{Found, Member};
 use quorate_domain::{
     adopt::{AdoptParams, check_endpoint},
     cluster::{ClusterMemberRecord, Layout, Reach, Scheme},
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     version::Version,
     wide::Wide,
     words::counted,
 };
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 const REGISTER: &str = "Take the cluster under management; nothing is changed, neither on hosts nor in it";
 
-/// The kind `adopt_cluster`.
-pub struct AdoptCluster;
+const KIND: OperationKind = OperationKind::AdoptCluster;
 
-#[async_trait]
-impl Kind for AdoptCluster {
-    fn name(&self) -> &'static str {
-        "adopt_cluster"
+pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<Plan, PlanError> {
+    let errors = params.validate();
+    if !errors.is_empty() {
+        return Err(PlanError::Invalid(errors));
     }
-
-    fn version(&self) -> u32 {
-        1
+    if planner.inventory.cluster_named(&params.name).await? {
+        let message = format!("A cluster named {} is under management; choose another name", params.name);
+        return Err(PlanError::field("name", message));
     }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: AdoptParams = params_of(params)?;
-        let errors = params.validate();
-        if !errors.is_empty() {
-            return Err(PlanError::Invalid(errors));
-        }
-        if planner.inventory.cluster_named(&params.name).await? {
-            let message = format!("A cluster named {} is under management; choose another name", params.name);
-            return Err(PlanError::field("name", message));
-        }
-        let found = look::look(planner, &mut params).await?;
-        self.compose(&params, &found)
-    }
+    let found = look::look(planner, &mut params).await?;
+    compose(&params, &found)
 }
 
-impl AdoptCluster {
-    fn compose(&self, params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
-        let scheme = check_endpoint(&params.endpoint).map_err(|why| PlanError::field("endpoint", why))?;
-        let version = &found.status.status.version;
-        let version: Version = version
-            .parse()
-            .map_err(|_| PlanError::field("endpoint", format!("etcd {version} is not a version this console knows")))?;
-        let register = Part {
-            actions: vec![Effect::RegisterCluster(new_cluster(params, found, scheme, version)).into()],
-            undo: vec![Effect::ForgetCluster { name: params.name.clone() }.into()],
-        };
-        let place = Place::Cluster { name: params.name.clone() };
-        let hosts = found.members.iter().filter_map(|m| m.host.as_ref());
-        Ok(Plan {
-            kind: self.name().into(),
-            kind_version: self.version(),
-            title: format!("Adopt {}: {}, etcd {version}", params.name, counted(found.members.len() as u64, "member")),
-            params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
-            cluster: None,
-            cluster_name: params.name.clone(),
-            hosts: hosts.clone().map(|host| host.id.clone()).collect::<BTreeSet<_>>().into_iter().collect(),
-            steps: vec![Step::of("register", REGISTER, vec![Lane::at(place, register)])],
-            checks: checks(params, found, version),
-            warnings: warnings(found, scheme),
-            point_of_no_return: None,
-            expected_seconds: 1,
-            class: self.class(),
-            confirm: None,
-            logins: hosts.map(login).collect(),
-        })
-    }
+fn compose(params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
+    let scheme = check_endpoint(&params.endpoint).map_err(|why| PlanError::field("endpoint", why))?;
+    let version = &found.status.status.version;
+    let version: Version = version
+        .parse()
+        .map_err(|_| PlanError::field("endpoint", format!("etcd {version} is not a version this console knows")))?;
+    let register = Part {
+        actions: vec![Effect::RegisterCluster(new_cluster(params, found, scheme, version)).into()],
+        undo: vec![Effect::ForgetCluster { name: params.name.clone() }.into()],
+    };
+    let place = Place::Cluster { name: params.name.clone() };
+    let hosts = found.members.iter().filter_map(|m| m.host.as_ref());
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("Adopt {}: {}, etcd {version}", params.name, counted(found.members.len() as u64, "member")),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        cluster: None,
+        cluster_name: params.name.clone(),
+        hosts: hosts.clone().map(|host| host.id.clone()).collect::<BTreeSet<_>>().into_iter().collect(),
+        steps: vec![Step::of("register", REGISTER, vec![Lane::at(place, register)])],
+        checks: checks(params, found, version),
+        warnings: warnings(found, scheme),
+        point_of_no_return: None,
+        expected_seconds: 1,
+        class: KIND.traits().class,
+        confirm: None,
+        logins: hosts.map(login).collect(),
+    })
 }
 
 fn new_cluster(params: &AdoptParams, found: &Found, scheme: Scheme, version: Version) -> NewCluster {

@@ -1,11 +1,7 @@
 //! The keys of another place, in the same cluster or another one, are written here. They are taken at one revision into a
 //! sealed file first; from then on it is an import.
 
-use super::{
-    Kind,
-    import_keys::{forecast, forecast_at, put_steps, replaces},
-    params_of,
-};
+use super::import_keys::{forecast, forecast_at, put_steps};
 use crate::{
     bulk::{self, Below, Forecast, Origin},
     context::Planner,
@@ -14,17 +10,15 @@ use crate::{
     membership::record,
     plan::Plan,
 };
-use async_trait::async_trait;
 use quorate_domain::{
     cluster::ClusterRecord,
     keys::{CopyKeysParams, ImportMode},
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     wide::Wide,
 };
-use serde_json::Value;
 
-/// The kind `copy_keys`.
-pub struct CopyKeys;
+const KIND: OperationKind = OperationKind::CopyKeys;
 
 /// What was found: in the source, and what the copies would do.
 struct Found {
@@ -32,43 +26,23 @@ struct Found {
     told: Result<Forecast, String>,
 }
 
-#[async_trait]
-impl Kind for CopyKeys {
-    fn name(&self) -> &'static str {
-        "copy_keys"
-    }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Guarded
-    }
-
-    fn deletes(&self, params: &Value) -> bool {
-        replaces(params)
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: CopyKeysParams = params_of(params)?;
-        check(&params)?;
-        let to = record(planner, &params.cluster).await?;
-        let from = planner.inventory.cluster(&params.from).await?;
-        let from = from.ok_or_else(|| PlanError::field("from", format!("There is no cluster {}", params.from)))?;
-        let source = ClusterTarget::from(&from);
-        let revision = params.revision.map(|revision| revision.0);
-        let looked = planner.look_below(&source, &params.prefix, revision, false).await;
-        let found = match looked {
-            Ok(below) => {
-                let range = Origin::Range(source, params.prefix.clone(), below.revision, params.target().clone());
-                let told = forecast_at(planner, &ClusterTarget::from(&to), &range, params.mode, &mut params.seen).await;
-                Ok(Found { source: below, told })
-            }
-            Err(why) => Err(why),
-        };
-        self.compose(&to, &from, params, found)
-    }
+pub(super) async fn plan(planner: &Planner, mut params: CopyKeysParams) -> Result<Plan, PlanError> {
+    check(&params)?;
+    let to = record(planner, &params.cluster).await?;
+    let from = planner.inventory.cluster(&params.from).await?;
+    let from = from.ok_or_else(|| PlanError::field("from", format!("There is no cluster {}", params.from)))?;
+    let source = ClusterTarget::from(&from);
+    let revision = params.revision.map(|revision| revision.0);
+    let looked = planner.look_below(&source, &params.prefix, revision, false).await;
+    let found = match looked {
+        Ok(below) => {
+            let range = Origin::Range(source, params.prefix.clone(), below.revision, params.target().clone());
+            let told = forecast_at(planner, &ClusterTarget::from(&to), &range, params.mode, &mut params.seen).await;
+            Ok(Found { source: below, told })
+        }
+        Err(why) => Err(why),
+    };
+    compose(&to, &from, params, found)
 }
 
 fn check(params: &CopyKeysParams) -> Result<(), PlanError> {
@@ -82,39 +56,35 @@ fn check(params: &CopyKeysParams) -> Result<(), PlanError> {
     Ok(())
 }
 
-impl CopyKeys {
-    fn compose(
-        &self,
-        to: &ClusterRecord,
-        from: &ClusterRecord,
-        mut params: CopyKeysParams,
-        found: Result<Found, String>,
-    ) -> Result<Plan, PlanError> {
-        let (source, told) = match found {
-            Ok(Found { source, told }) => (source, told),
-            Err(why) => (Below::default(), Err(why)),
-        };
-        params.revision = params.revision.or(Some(Wide(source.revision)));
-        let take = KeysCall::Take {
-            prefix: params.prefix.clone(),
-            renamed: Some(params.target().clone()),
-            revision: params.revision.unwrap_or_default(),
-            into: FileOf::Taken,
-            why: "taken by copy_keys".into(),
-        };
-        let (target, mode) = (ClusterTarget::from(to), params.mode);
-        let of_params = serde_json::to_value(&params).map_err(|e| PlanError::Shape(e.to_string()))?;
-        // Titles are for whoever sees this cluster, and may not see the other one.
-        let title = format!("{}: copy keys", to.name);
-        let mut plan = bulk::plan(self, to, title, of_params);
-        plan.steps =
-            vec![bulk::step("take", "Take the keys into a sealed file", &ClusterTarget::from(from), take, None)];
-        plan.steps.extend(put_steps(self, &target, FileOf::Taken, mode, params.seen));
-        let answer = format!("{} of {}; {}", bulk::what(source.keys, &params.prefix), from.name, source.weight());
-        plan.checks.push(Check::new("source", &from.name, Verdict::Pass, answer, ""));
-        forecast(&mut plan, told);
-        Ok(plan)
-    }
+fn compose(
+    to: &ClusterRecord,
+    from: &ClusterRecord,
+    mut params: CopyKeysParams,
+    found: Result<Found, String>,
+) -> Result<Plan, PlanError> {
+    let (source, told) = match found {
+        Ok(Found { source, told }) => (source, told),
+        Err(why) => (Below::default(), Err(why)),
+    };
+    params.revision = params.revision.or(Some(Wide(source.revision)));
+    let take = KeysCall::Take {
+        prefix: params.prefix.clone(),
+        renamed: Some(params.target().clone()),
+        revision: params.revision.unwrap_or_default(),
+        into: FileOf::Taken,
+        why: "taken by copy_keys".into(),
+    };
+    let (target, mode) = (ClusterTarget::from(to), params.mode);
+    let of_params = serde_json::to_value(&params).map_err(|e| PlanError::Shape(e.to_string()))?;
+    // Titles are for whoever sees this cluster, and may not see the other one.
+    let title = format!("{}: copy keys", to.name);
+    let mut plan = bulk::plan(KIND, to, title, of_params);
+    plan.steps = vec![bulk::step("take", "Take the keys into a sealed file", &ClusterTarget::from(from), take, None)];
+    plan.steps.extend(put_steps(KIND, &target, FileOf::Taken, mode, params.seen));
+    let answer = format!("{} of {}; {}", bulk::what(source.keys, &params.prefix), from.name, source.weight());
+    plan.checks.push(Check::new("source", &from.name, Verdict::Pass, answer, ""));
+    forecast(&mut plan, told);
+    Ok(plan)
 }
 
 #[cfg(test)]
@@ -135,7 +105,7 @@ pub(crate) mod tests {
         let told = Ok(Forecast { records: 2, looked: 2, adds: 2, ..Forecast::default() });
         let found = Found { source: Below { revision: 7, keys: 2, ..Below::default() }, told };
         let params = params(ImportMode::Skip, Some("/b/"));
-        CopyKeys.compose(&record, &record, params, Ok(found)).expect("a plan")
+        compose(&record, &record, params, Ok(found)).expect("a plan")
     }
 
     #[test]
@@ -144,7 +114,7 @@ pub(crate) mod tests {
         assert_eq!((&plan.params["revision"], plan.steps.len()), (&serde_json::json!("7"), 3));
         assert!(plan.startable());
         let record = sample::scene(3, &[]).record;
-        let silent = CopyKeys.compose(&record, &record, params(ImportMode::Skip, None), Err("silence".into()));
+        let silent = compose(&record, &record, params(ImportMode::Skip, None), Err("silence".into()));
         assert!(!silent.expect("a plan").startable());
     }
 

@@ -1,7 +1,6 @@
 //! Changes settings that all members share, once: written into every etcd.conf, then members restart one at a time, because etcd
 //! reads them at its start only.
 
-use super::{Kind, gap_of_restarts, params_of};
 use crate::{
     context::Planner,
     effect::Effect,
@@ -10,101 +9,72 @@ use crate::{
     plan::{Lane, Plan, Step},
     steps::Part,
 };
-use async_trait::async_trait;
 use quorate_domain::{
     membership::SettingsParams,
-    patroni::Gap,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
 };
-use serde_json::Value;
 
-/// The kind `edit_settings`.
-pub struct EditSettings;
+const KIND: OperationKind = OperationKind::EditSettings;
 
-#[async_trait]
-impl Kind for EditSettings {
-    fn name(&self) -> &'static str {
-        "edit_settings"
+pub(super) async fn plan(planner: &Planner, mut params: SettingsParams) -> Result<Plan, PlanError> {
+    let errors = params.settings.validate();
+    if !errors.is_empty() {
+        return Err(PlanError::Invalid(errors));
     }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    fn gap(&self, plan: &Plan) -> Gap {
-        gap_of_restarts(plan)
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: SettingsParams = params_of(params)?;
-        let errors = params.settings.validate();
-        if !errors.is_empty() {
-            return Err(PlanError::Invalid(errors));
-        }
-        let scene = Scene::look(planner, &params.cluster).await?;
-        super::token(planner, &mut params.token)?;
-        self.compose(&scene, &params)
-    }
+    let scene = Scene::look(planner, &params.cluster).await?;
+    super::token(planner, &mut params.token)?;
+    compose(&scene, &params)
 }
 
-impl EditSettings {
-    fn compose(&self, scene: &Scene, params: &SettingsParams) -> Result<Plan, PlanError> {
-        for (seat, conf) in scene.seats.iter().filter_map(|seat| Some((seat, seat.conf.as_deref()?))) {
-            let checked = params.settings.check_times_of(&seat.name(), conf);
-            checked.map_err(|error| PlanError::Invalid(vec![error]))?;
-        }
-        let lines = params.settings.lines();
-        let what: Vec<&str> = lines.iter().map(|(key, _)| *key).collect();
-        let title = format!("{}: change {}", scene.record.name, what.join(", "));
-        let mut plan = super::done(self, scene, title, params)?;
-        let full = params.settings.quota.is_some_and(|quota| quota.0 > scene.record.quota.0)
-            && membership::only_alarms(scene, |alarm| alarm.name == "NOSPACE");
-        if full {
-            let why = "A higher quota makes room; clear the alarm afterwards";
-            let endpoints = membership::endpoints(scene, &[], &[]);
-            membership::let_through(&mut plan, why, "Once all members have restarted", &endpoints);
-        }
-        let (target, down, outage) = (scene.target(), scene.down(), membership::restart_is_an_outage(scene, 0));
-        let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
-        for seat in scene.leader_last(|_| true) {
-            match membership::set(seat, &lines, "write_settings", &params.token) {
-                Ok(None) => {}
-                Ok(Some(lane)) => {
-                    restarts.push(membership::restart_step(&target, &down, seat, lane.place.clone(), outage));
-                    lanes.push(lane);
-                    plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
-                    plan.checks.push(membership::restart_ruling(scene, seat));
-                }
-                Err(why) => {
-                    let advice = "All members must get the same settings: mend this first";
-                    plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Fail, why, advice));
-                }
+fn compose(scene: &Scene, params: &SettingsParams) -> Result<Plan, PlanError> {
+    for (seat, conf) in scene.seats.iter().filter_map(|seat| Some((seat, seat.conf.as_deref()?))) {
+        let checked = params.settings.check_times_of(&seat.name(), conf);
+        checked.map_err(|error| PlanError::Invalid(vec![error]))?;
+    }
+    let lines = params.settings.lines();
+    let what: Vec<&str> = lines.iter().map(|(key, _)| *key).collect();
+    let title = format!("{}: change {}", scene.record.name, what.join(", "));
+    let mut plan = super::done(KIND, scene, title, params)?;
+    let full = params.settings.quota.is_some_and(|quota| quota.0 > scene.record.quota.0)
+        && membership::only_alarms(scene, |alarm| alarm.name == "NOSPACE");
+    if full {
+        let why = "A higher quota makes room; clear the alarm afterwards";
+        let endpoints = membership::endpoints(scene, &[], &[]);
+        membership::let_through(&mut plan, why, "Once all members have restarted", &endpoints);
+    }
+    let (target, down, outage) = (scene.target(), scene.down(), membership::restart_is_an_outage(scene, 0));
+    let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
+    for seat in scene.leader_last(|_| true) {
+        match membership::set(seat, &lines, "write_settings", &params.token) {
+            Ok(None) => {}
+            Ok(Some(lane)) => {
+                restarts.push(membership::restart_step(&target, &down, seat, lane.place.clone(), outage));
+                lanes.push(lane);
+                plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
+                plan.checks.push(membership::restart_ruling(scene, seat));
+            }
+            Err(why) => {
+                let advice = "All members must get the same settings: mend this first";
+                plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Fail, why, advice));
             }
         }
-        plan.steps.push(Step::of("write_settings", "Write the settings into etcd.conf of every member", lanes));
-        plan.steps.extend(restarts);
-        if let Some(quota) = params.settings.quota {
-            let note = |quota| Effect::RecordQuota { quota }.into();
-            let part = Part { actions: vec![note(quota)], undo: vec![note(scene.record.quota)] };
-            plan.steps.push(Step::of(
-                "record",
-                "The console knows the new quota",
-                vec![Lane::at(target.place(), part)],
-            ));
-        }
-        plan.steps.push(match full {
-            true => membership::agreement_step(&target, &down),
-            false => membership::verify_step(&target, &down, &scene.learners(), &params.token),
-        });
-        plan.warnings.push("After an undo the files are as before; a member that was restarted meanwhile goes on with the new settings until its next restart.".into());
-        plan.confirm = outage.then(|| scene.record.name.clone());
-        plan.expected_seconds = 4 * u32::try_from(scene.seats.len()).unwrap_or(1);
-        Ok(plan)
     }
+    plan.steps.push(Step::of("write_settings", "Write the settings into etcd.conf of every member", lanes));
+    plan.steps.extend(restarts);
+    if let Some(quota) = params.settings.quota {
+        let note = |quota| Effect::RecordQuota { quota }.into();
+        let part = Part { actions: vec![note(quota)], undo: vec![note(scene.record.quota)] };
+        plan.steps.push(Step::of("record", "The console knows the new quota", vec![Lane::at(target.place(), part)]));
+    }
+    plan.steps.push(match full {
+        true => membership::agreement_step(&target, &down),
+        false => membership::verify_step(&target, &down, &scene.learners(), &params.token),
+    });
+    plan.warnings.push("After an undo the files are as before; a member that was restarted meanwhile goes on with the new settings until its next restart.".into());
+    plan.confirm = outage.then(|| scene.record.name.clone());
+    plan.expected_seconds = 4 * u32::try_from(scene.seats.len()).unwrap_or(1);
+    Ok(plan)
 }
 
 #[cfg(test)]
@@ -124,7 +94,7 @@ pub(crate) mod tests {
             settings: ClusterSettings { quota: Some(Wide(4 << 30)), ..ClusterSettings::default() },
             token: "20261125-ab12cd34".into(),
         };
-        EditSettings.compose(scene, &params).expect("a plan")
+        compose(scene, &params).expect("a plan")
     }
 
     #[test]
@@ -142,11 +112,11 @@ pub(crate) mod tests {
         let mut scene = sample::scene(3, &[]);
         let settings = ClusterSettings { election_millis: Some(2000), ..ClusterSettings::default() };
         let params = SettingsParams { cluster: scene.record.id.clone(), settings, token: "20261125-ab12cd34".into() };
-        assert!(EditSettings.compose(&scene, &params).expect("a plan").startable());
+        assert!(compose(&scene, &params).expect("a plan").startable());
         if let Some(conf) = &mut scene.seats[1].conf {
             conf.push_str("heartbeat-interval: 500\n");
         }
-        let Err(PlanError::Invalid(errors)) = EditSettings.compose(&scene, &params) else { panic!("it is planned") };
+        let Err(PlanError::Invalid(errors)) = compose(&scene, &params) else { panic!("it is planned") };
         let told = (errors[0].field.as_str(), errors[0].message.contains("lab2 keeps a heartbeat of 500 ms"));
         assert_eq!(told, ("election_millis", true), "{errors:?}");
     }

@@ -2,7 +2,6 @@
 //! data set aside. Invariant: only what lies there of the removed member is touched; an etcd that may be anybody else's, or
 //! in the cluster again, is for a person to decide about.
 
-use super::{Kind, params_of};
 use crate::{
     context::Planner,
     discover,
@@ -13,23 +12,21 @@ use crate::{
     provision::login,
     steps::{Part, hold, service},
 };
-use async_trait::async_trait;
 use quorate_domain::{
     etcd_conf::setting,
     host::HostSummary,
     host_task::{FinishRemovalParams, HostTask},
     names::split_url,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
 };
 use quorate_remote::{Command, Host};
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The kind `finish_removal`.
-pub struct FinishRemoval;
+const KIND: OperationKind = OperationKind::FinishRemoval;
 
 /// What lies on the host.
 struct Found {
@@ -59,91 +56,72 @@ enum Listed {
     Unmanaged,
 }
 
-#[async_trait]
-impl Kind for FinishRemoval {
-    fn name(&self) -> &'static str {
-        "finish_removal"
-    }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let params: FinishRemovalParams = params_of(params)?;
-        let gone = || PlanError::field("task", format!("There is no task {} any more", params.task));
-        let task = planner.inventory.host_task(&params.task).await?.ok_or_else(gone)?;
-        let host = planner.inventory.host(&task.host).await?.ok_or_else(gone)?;
-        let close = HostPart::from(&task);
-        let (lies, listed) = tokio::join!(as_it_lies(planner, &host, task.clone()), listed(planner, &task));
-        let (task, mut found) = match lies {
-            Ok(lies) => {
-                let found = look(planner, &host, &lies).await;
-                (lies, found)
-            }
-            Err(why) => (task, Err(why)),
-        };
-        // A rescue that got stuck may have given its token to some, and another one have gone on without them.
-        if let Ok(found) = &mut found
-            && task.rescued
-        {
-            found.own_tokens = planner.inventory.tokens_before(&task).await?;
+pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Result<Plan, PlanError> {
+    let gone = || PlanError::field("task", format!("There is no task {} any more", params.task));
+    let task = planner.inventory.host_task(&params.task).await?.ok_or_else(gone)?;
+    let host = planner.inventory.host(&task.host).await?.ok_or_else(gone)?;
+    let close = HostPart::from(&task);
+    let (lies, listed) = tokio::join!(as_it_lies(planner, &host, task.clone()), listed(planner, &task));
+    let (task, mut found) = match lies {
+        Ok(lies) => {
+            let found = look(planner, &host, &lies).await;
+            (lies, found)
         }
-        let listed = listed?;
-        self.compose(&params, &task, close, &host, &found, &listed)
+        Err(why) => (task, Err(why)),
+    };
+    // A rescue that got stuck may have given its token to some, and another one have gone on without them.
+    if let Ok(found) = &mut found
+        && task.rescued
+    {
+        found.own_tokens = planner.inventory.tokens_before(&task).await?;
     }
+    let listed = listed?;
+    compose(&params, &task, close, &host, &found, &listed)
 }
 
-impl FinishRemoval {
-    fn compose(
-        &self,
-        params: &FinishRemovalParams,
-        task: &HostTask,
-        close: HostPart,
-        host: &HostSummary,
-        found: &Result<Found, String>,
-        listed: &Listed,
-    ) -> Result<Plan, PlanError> {
-        let place = Place::of(host);
-        let close = Part { actions: vec![Effect::CloseHostTask(close).into()], undo: Vec::new() };
-        let mut rest = service::lay_to_rest(&task.layout.unit, &task.data_dir, &task.token);
-        if let Ok(found) = found {
-            rest.actions.insert(0, unchanged(&task.layout.conf, found).into());
-            // It is disabled and without data: what held it would only be in the way of a new member.
-            rest.actions.extend(found.held.then(|| hold::lift(&task.layout.unit)).into_iter().flatten());
-        }
-        let rest = Lane { diagnose: vec![service::journal(&task.layout.unit)], ..Lane::at(place.clone(), rest) };
-        let on = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
-        Ok(Plan {
-            kind: self.name().into(),
-            kind_version: self.version(),
-            title: format!("{}: finish the removal of {}{on}", task.cluster_name, task.member),
-            params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
-            // It is about a host only: a cluster must not wait for somebody who left it.
-            cluster: None,
-            cluster_name: String::new(),
-            hosts: vec![host.id.clone()],
-            steps: vec![
-                Step::of("lay_to_rest", "Stop and disable its etcd, set its data aside", vec![rest]),
-                Step::of("close_task", "The removal is finished", vec![Lane::at(place, close)]),
-            ],
-            checks: vec![contact(host, found), free(host), listed.check(task), whose(task, host, found)],
-            warnings: vec![
-                "Data is set aside on the host, never deleted; binaries and configuration stay.".into(),
-                format!("A person confirmed that {} leaves {}.", task.member, task.cluster_name),
-            ],
-            // Nobody wants a removed member to run again.
-            point_of_no_return: Some(0),
-            expected_seconds: 5,
-            class: self.class(),
-            confirm: None,
-            logins: vec![login(host)],
-        })
+fn compose(
+    params: &FinishRemovalParams,
+    task: &HostTask,
+    close: HostPart,
+    host: &HostSummary,
+    found: &Result<Found, String>,
+    listed: &Listed,
+) -> Result<Plan, PlanError> {
+    let place = Place::of(host);
+    let close = Part { actions: vec![Effect::CloseHostTask(close).into()], undo: Vec::new() };
+    let mut rest = service::lay_to_rest(&task.layout.unit, &task.data_dir, &task.token);
+    if let Ok(found) = found {
+        rest.actions.insert(0, unchanged(&task.layout.conf, found).into());
+        // It is disabled and without data: what held it would only be in the way of a new member.
+        rest.actions.extend(found.held.then(|| hold::lift(&task.layout.unit)).into_iter().flatten());
     }
+    let rest = Lane { diagnose: vec![service::journal(&task.layout.unit)], ..Lane::at(place.clone(), rest) };
+    let on = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("{}: finish the removal of {}{on}", task.cluster_name, task.member),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        // It is about a host only: a cluster must not wait for somebody who left it.
+        cluster: None,
+        cluster_name: String::new(),
+        hosts: vec![host.id.clone()],
+        steps: vec![
+            Step::of("lay_to_rest", "Stop and disable its etcd, set its data aside", vec![rest]),
+            Step::of("close_task", "The removal is finished", vec![Lane::at(place, close)]),
+        ],
+        checks: vec![contact(host, found), free(host), listed.check(task), whose(task, host, found)],
+        warnings: vec![
+            "Data is set aside on the host, never deleted; binaries and configuration stay.".into(),
+            format!("A person confirmed that {} leaves {}.", task.member, task.cluster_name),
+        ],
+        // Nobody wants a removed member to run again.
+        point_of_no_return: Some(0),
+        expected_seconds: 5,
+        class: KIND.traits().class,
+        confirm: None,
+        logins: vec![login(host)],
+    })
 }
 
 /// The task with what is known of its etcd. How the one of a member is started whose host was registered late was never seen, so

@@ -1,6 +1,5 @@
 //! The keys of a kept file are written. What was there before is kept in another sealed file first.
 
-use super::{Kind, params_of};
 use crate::{
     bulk::{self, Forecast, Origin},
     context::Planner,
@@ -9,74 +8,42 @@ use crate::{
     membership::record,
     plan::{Plan, Step},
 };
-use async_trait::async_trait;
 use quorate_domain::{
     cluster::ClusterRecord,
     keys::{ImportKeysParams, ImportMode},
-    plan::OperationClass,
+    operation::OperationKind,
     wide::Wide,
 };
-use serde::Deserialize;
 use serde_json::Value;
 
-/// The kind `import_keys`.
-pub struct ImportKeys;
+const KIND: OperationKind = OperationKind::ImportKeys;
 
-#[async_trait]
-impl Kind for ImportKeys {
-    fn name(&self) -> &'static str {
-        "import_keys"
-    }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Guarded
-    }
-
-    fn deletes(&self, params: &Value) -> bool {
-        replaces(params)
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: ImportKeysParams = params_of(params)?;
-        let record = record(planner, &params.cluster).await?;
-        let kept = planner.inventory.key_file(&params.file).await.map_err(|why| PlanError::field("file", why))?;
-        let Some(kept) = kept.filter(|kept| kept.file.cluster == params.cluster) else {
-            let why = format!("There is no file {} for this cluster (any more)", params.file);
-            return Err(PlanError::field("file", why));
-        };
-        params.prefix = Some(kept.prefix);
-        let target = ClusterTarget::from(&record);
-        let file = Origin::File(params.file.clone());
-        let told = forecast_at(planner, &target, &file, params.mode, &mut params.revision).await;
-        self.compose(&record, &params, told)
-    }
+pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Result<Plan, PlanError> {
+    let record = record(planner, &params.cluster).await?;
+    let kept = planner.inventory.key_file(&params.file).await.map_err(|why| PlanError::field("file", why))?;
+    let Some(kept) = kept.filter(|kept| kept.file.cluster == params.cluster) else {
+        let why = format!("There is no file {} for this cluster (any more)", params.file);
+        return Err(PlanError::field("file", why));
+    };
+    params.prefix = Some(kept.prefix);
+    let target = ClusterTarget::from(&record);
+    let file = Origin::File(params.file.clone());
+    let told = forecast_at(planner, &target, &file, params.mode, &mut params.revision).await;
+    compose(&record, &params, told)
 }
 
-impl ImportKeys {
-    fn compose(
-        &self,
-        record: &ClusterRecord,
-        params: &ImportKeysParams,
-        told: Result<Forecast, String>,
-    ) -> Result<Plan, PlanError> {
-        let target = ClusterTarget::from(record);
-        let file = FileOf::Kept(params.file.clone());
-        let of_params = serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?;
-        let mut plan = bulk::plan(self, record, format!("{}: import keys", record.name), of_params);
-        plan.steps = put_steps(self, &target, file, params.mode, params.revision);
-        forecast(&mut plan, told);
-        Ok(plan)
-    }
-}
-
-/// Whether keys that are there may get other values: a whole prefix at once.
-pub(super) fn replaces(params: &Value) -> bool {
-    let mode = params.get("mode").and_then(|mode| ImportMode::deserialize(mode).ok());
-    mode.unwrap_or_default() != ImportMode::Skip
+fn compose(
+    record: &ClusterRecord,
+    params: &ImportKeysParams,
+    told: Result<Forecast, String>,
+) -> Result<Plan, PlanError> {
+    let target = ClusterTarget::from(record);
+    let file = FileOf::Kept(params.file.clone());
+    let of_params = serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?;
+    let mut plan = bulk::plan(KIND, record, format!("{}: import keys", record.name), of_params);
+    plan.steps = put_steps(KIND, &target, file, params.mode, params.revision);
+    forecast(&mut plan, told);
+    Ok(plan)
 }
 
 /// What a put would do to `target` as it was at `revision`; as it is now if none is told, and then that one is.
@@ -97,7 +64,7 @@ pub(super) async fn forecast_at(
 
 /// What is there under the keys of `file` is kept, then they are written.
 pub(super) fn put_steps(
-    kind: &dyn Kind,
+    kind: OperationKind,
     target: &ClusterTarget,
     file: FileOf,
     mode: ImportMode,
@@ -140,7 +107,7 @@ pub(crate) mod tests {
             revision: Some(Wide(9)),
             prefix: Some(Key::raw("/a/")),
         };
-        ImportKeys.compose(&record, &params, told).expect("a plan")
+        compose(&record, &params, told).expect("a plan")
     }
 
     /// Two keys come in.

@@ -3,7 +3,6 @@
 //! Invariant: a running etcd and a data directory with `member/` are failed checks and never touched; undo puts back
 //! what the survey found. Facts come from `survey`, the steps from `steps`; only the order and the words are here.
 
-use super::Kind;
 use crate::{
     context::Planner,
     effect::{ClusterTarget, MemberTarget},
@@ -11,64 +10,45 @@ use crate::{
     plan::Plan,
     provision::{self, Provision, Resolved, Survey, login, same_machine},
 };
-use async_trait::async_trait;
 use quorate_domain::{
     cluster::Scheme,
     host::HostSummary,
     install::{BinarySource, InstallParams},
     names::url_host,
-    plan::OperationClass,
+    operation::OperationKind,
     quorum::Tolerance,
     version::Severity,
 };
-use serde_json::Value;
 
 mod steps;
 
 pub(super) use steps::{agreement, existing_conf, registration, verify};
 
-/// The kind `install_cluster`.
-pub struct InstallCluster;
+const KIND: OperationKind = OperationKind::InstallCluster;
 
-#[async_trait]
-impl Kind for InstallCluster {
-    fn name(&self) -> &'static str {
-        "install_cluster"
-    }
-
-    fn version(&self) -> u32 {
-        // 2: a cluster is registered with the data directory of each member.
-        2
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let Seen { params, hosts, survey, release } = look(planner, super::params_of(params)?).await?;
-        let mut checks = survey.checks(&params, &hosts);
-        checks.extend(release.checks.iter().cloned());
-        checks.extend(same_machine(&hosts));
-        let target = target(&params);
-        Ok(Plan {
-            kind: self.name().into(),
-            kind_version: self.version(),
-            title: title(&params),
-            cluster: None,
-            cluster_name: params.name.clone(),
-            hosts: hosts.iter().map(|h| h.id.clone()).collect(),
-            steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
-            checks,
-            warnings: warnings(&params, &release),
-            point_of_no_return: None,
-            expected_seconds: if params.source == BinarySource::Installed { 8 } else { 15 },
-            class: self.class(),
-            confirm: None,
-            logins: hosts.iter().map(login).collect(),
-            params: serde_json::to_value(&params).map_err(|e| PlanError::Shape(e.to_string()))?,
-        })
-    }
+pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Plan, PlanError> {
+    let Seen { params, hosts, survey, release } = look(planner, params).await?;
+    let mut checks = survey.checks(&params, &hosts);
+    checks.extend(release.checks.iter().cloned());
+    checks.extend(same_machine(&hosts));
+    let target = target(&params);
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: title(&params),
+        cluster: None,
+        cluster_name: params.name.clone(),
+        hosts: hosts.iter().map(|h| h.id.clone()).collect(),
+        steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
+        checks,
+        warnings: warnings(&params, &release),
+        point_of_no_return: None,
+        expected_seconds: if params.source == BinarySource::Installed { 8 } else { 15 },
+        class: KIND.traits().class,
+        confirm: None,
+        logins: hosts.iter().map(login).collect(),
+        params: serde_json::to_value(&params).map_err(|e| PlanError::Shape(e.to_string()))?,
+    })
 }
 
 /// Fresh hosts as they were found, with parameters that are complete.
@@ -259,7 +239,7 @@ pub(crate) mod tests {
         let release = Resolved::of_archive(&params, Arch::Amd64, "ab12");
         let target = target(&params);
         Plan {
-            kind: "install_cluster".into(),
+            kind: KIND.name().into(),
             kind_version: InstallCluster.version(),
             title: title(&params),
             cluster: None,

@@ -1,7 +1,6 @@
 //! A member leaves: another leads, etcd removes it, its etcd is stopped and its data set aside, the others' configuration
 //! follows. In this order, because a removal that etcd refuses must not cost a running member.
 
-use super::{Kind, params_of};
 use crate::{
     context::Planner,
     effect::{Action, Effect, HostPart, MemberCall},
@@ -10,58 +9,38 @@ use crate::{
     plan::{Lane, Plan, Step},
     steps::{Part, service},
 };
-use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_domain::{
     MemberId,
     cluster::ClusterMemberRecord,
     membership::RemoveMemberParams,
     names::split_url,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     quorum::{Change, Roster, Tolerance},
     words::counted,
 };
 use quorate_remote::Command;
-use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
 
-/// The kind `remove_member`.
-pub struct RemoveMember;
+const KIND: OperationKind = OperationKind::RemoveMember;
 
-#[async_trait]
-impl Kind for RemoveMember {
-    fn name(&self) -> &'static str {
-        "remove_member"
-    }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: RemoveMemberParams = params_of(params)?;
-        let scene = Scene::look(planner, &params.cluster).await?;
-        super::token(planner, &mut params.token)?;
-        let clients = match scene.seat("member", params.member)? {
-            Some(seat) => clients_of(&scene, &[seat]).await,
-            None => Vec::new(),
-        };
-        self.compose(&scene, &params, &clients)
-    }
+pub(super) async fn plan(planner: &Planner, mut params: RemoveMemberParams) -> Result<Plan, PlanError> {
+    let scene = Scene::look(planner, &params.cluster).await?;
+    super::token(planner, &mut params.token)?;
+    let clients = match scene.seat("member", params.member)? {
+        Some(seat) => clients_of(&scene, &[seat]).await,
+        None => Vec::new(),
+    };
+    compose(&scene, &params, &clients)
 }
 
-impl RemoveMember {
-    fn compose(&self, scene: &Scene, params: &RemoveMemberParams, clients: &[String]) -> Result<Plan, PlanError> {
-        let Some(seat) = scene.seat("member", params.member)? else {
-            return super::done(self, scene, "Remove a member".into(), params);
-        };
-        let plan = super::done(self, scene, format!("{}: remove {}", scene.record.name, seat.name()), params)?;
-        Ok(leave(plan, scene, &[seat], &params.token, clients))
-    }
+fn compose(scene: &Scene, params: &RemoveMemberParams, clients: &[String]) -> Result<Plan, PlanError> {
+    let Some(seat) = scene.seat("member", params.member)? else {
+        return super::done(KIND, scene, "Remove a member".into(), params);
+    };
+    let plan = super::done(KIND, scene, format!("{}: remove {}", scene.record.name, seat.name()), params)?;
+    Ok(leave(plan, scene, &[seat], &params.token, clients))
 }
 
 /// Fills in a plan by which `leaving` leave, one after another in this order; `clients` says who is connected to them.
@@ -267,7 +246,7 @@ pub(crate) mod tests {
             member: MemberId(id),
             token: "20261125-ab12cd34".into(),
         };
-        RemoveMember.compose(scene, &params, &["Connected to it: 10.1.1.9 (2)".into()]).expect("a plan")
+        compose(scene, &params, &["Connected to it: 10.1.1.9 (2)".into()]).expect("a plan")
     }
 
     /// The leader of three leaves.

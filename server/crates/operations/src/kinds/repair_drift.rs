@@ -1,7 +1,6 @@
 //! Writes the files of members as they should be: settings, unit, drop-in, owner, enabled. Nothing is restarted: a member reads
 //! its configuration when it starts, so a rolling restart is a plan of its own.
 
-use super::{Kind, params_of};
 use crate::{
     context::Planner,
     drift::Inspection,
@@ -11,76 +10,56 @@ use crate::{
     plan::{Lane, Plan, Step},
     steps::{Part, accounts, begun, files, files::Ownership, service},
 };
-use async_trait::async_trait;
 use quorate_domain::{
     etcd_conf::{DROP_IN, DROP_IN_PATH, UNIT},
     membership::RepairParams,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
 };
-use serde_json::Value;
 
-/// The kind `repair_drift`.
-pub struct RepairDrift;
+const KIND: OperationKind = OperationKind::RepairDrift;
 
-#[async_trait]
-impl Kind for RepairDrift {
-    fn name(&self) -> &'static str {
-        "repair_drift"
+pub(super) async fn plan(planner: &Planner, mut params: RepairParams) -> Result<Plan, PlanError> {
+    let inspection = Inspection::look(planner, &params.cluster).await?;
+    super::token(planner, &mut params.token)?;
+    for id in &params.members {
+        inspection.scene.seat("members", *id)?;
     }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: RepairParams = params_of(params)?;
-        let inspection = Inspection::look(planner, &params.cluster).await?;
-        super::token(planner, &mut params.token)?;
-        for id in &params.members {
-            inspection.scene.seat("members", *id)?;
-        }
-        self.compose(&inspection, &params)
-    }
+    compose(&inspection, &params)
 }
 
-impl RepairDrift {
-    fn compose(&self, inspection: &Inspection, params: &RepairParams) -> Result<Plan, PlanError> {
-        let scene = &inspection.scene;
-        let mut plan = super::done(self, scene, format!("{}: repair configuration", scene.record.name), params)?;
-        let mut lanes = Vec::new();
-        for (i, seat) in scene.seats.iter().enumerate() {
-            if !params.members.is_empty() && !params.members.contains(&seat.listed.id) {
-                continue;
+fn compose(inspection: &Inspection, params: &RepairParams) -> Result<Plan, PlanError> {
+    let scene = &inspection.scene;
+    let mut plan = super::done(KIND, scene, format!("{}: repair configuration", scene.record.name), params)?;
+    let mut lanes = Vec::new();
+    for (i, seat) in scene.seats.iter().enumerate() {
+        if !params.members.is_empty() && !params.members.contains(&seat.listed.id) {
+            continue;
+        }
+        match lane(inspection, i, seat, &params.token) {
+            Ok(Some(lane)) => {
+                lanes.push(lane);
+                plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
             }
-            match lane(inspection, i, seat, &params.token) {
-                Ok(Some(lane)) => {
-                    lanes.push(lane);
-                    plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
-                }
-                Ok(None) => {}
-                Err(why) => {
-                    let (answer, advice) = (format!("stays as it is: {why}"), "Mend it by hand, or leave it");
-                    plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Warn, answer, advice));
-                }
+            Ok(None) => {}
+            Err(why) => {
+                let (answer, advice) = (format!("stays as it is: {why}"), "Mend it by hand, or leave it");
+                plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Warn, answer, advice));
             }
         }
-        if lanes.is_empty() {
-            let answer = "everything that a repair can mend is as expected";
-            plan.checks.push(Check::new("drift", "", Verdict::Fail, answer, "There is nothing to do"));
-        }
-        let target = scene.target();
-        plan.steps = vec![
-            Step::of("repair", "Write the files as they should be", lanes),
-            membership::verify_step(&target, &scene.down(), &scene.learners(), &params.token),
-        ];
-        plan.warnings
-            .push("Members read their configuration when they start: restart them one at a time afterwards.".into());
-        Ok(plan)
     }
+    if lanes.is_empty() {
+        let answer = "everything that a repair can mend is as expected";
+        plan.checks.push(Check::new("drift", "", Verdict::Fail, answer, "There is nothing to do"));
+    }
+    let target = scene.target();
+    plan.steps = vec![
+        Step::of("repair", "Write the files as they should be", lanes),
+        membership::verify_step(&target, &scene.down(), &scene.learners(), &params.token),
+    ];
+    plan.warnings
+        .push("Members read their configuration when they start: restart them one at a time afterwards.".into());
+    Ok(plan)
 }
 
 fn lane(inspection: &Inspection, i: usize, seat: &Seat, token: &str) -> Result<Option<Lane>, String> {
@@ -170,7 +149,7 @@ pub(crate) mod tests {
             members: Vec::new(),
             token: "20261125-ab12cd34".into(),
         };
-        RepairDrift.compose(inspection, &params).expect("a plan")
+        compose(inspection, &params).expect("a plan")
     }
 
     /// The third member has another quota.

@@ -2,7 +2,7 @@
 //! etcd from adding one, and a new one joins on the same or another host. In this order, because etcd counts a dead voter as long as it
 //! is a member (etcd FAQ, "Should I add a member before removing an unhealthy member?").
 
-use super::{Kind, params_of, remove_member};
+use super::remove_member;
 use crate::{
     context::Planner,
     error::PlanError,
@@ -13,121 +13,100 @@ use crate::{
     plan::Plan,
     provision::login,
 };
-use async_trait::async_trait;
 use quorate_domain::{
     MemberId,
     cluster::MemberRole,
     membership::{ReplaceMemberParams, check_new_members},
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     quorum::Change,
 };
-use serde_json::Value;
 
-/// The kind `replace_member`.
-pub struct ReplaceMember;
+const KIND: OperationKind = OperationKind::ReplaceMember;
 
-#[async_trait]
-impl Kind for ReplaceMember {
-    fn name(&self) -> &'static str {
-        "replace_member"
+pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> Result<Plan, PlanError> {
+    let mut members = vec![params.replacement.clone()];
+    let errors = check_new_members(&members, &params.download_url);
+    if !errors.is_empty() {
+        return Err(PlanError::Invalid(errors));
     }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: ReplaceMemberParams = params_of(params)?;
-        let mut members = vec![params.replacement.clone()];
-        let errors = check_new_members(&members, &params.download_url);
-        if !errors.is_empty() {
-            return Err(PlanError::Invalid(errors));
-        }
-        let scene = Scene::look(planner, &params.cluster).await?;
-        super::token(planner, &mut params.token)?;
-        let Some(seat) = scene.seat("member", params.member)? else {
-            return super::done(self, &scene, "Replace a member".into(), &params);
-        };
-        let leaving = leaving(&scene, seat);
-        let wish = Wish {
-            members: &mut members,
-            source: params.source.clone(),
-            download_url: &mut params.download_url,
-            token: &params.token,
-            leaving: &leaving,
-        };
-        let joining = join::look(planner, &scene, wish).await?;
-        params.replacement = members.remove(0);
-        self.compose(&scene, &params, seat, &leaving, &joining)
-    }
+    let scene = Scene::look(planner, &params.cluster).await?;
+    super::token(planner, &mut params.token)?;
+    let Some(seat) = scene.seat("member", params.member)? else {
+        return super::done(KIND, &scene, "Replace a member".into(), &params);
+    };
+    let leaving = leaving(&scene, seat);
+    let wish = Wish {
+        members: &mut members,
+        source: params.source.clone(),
+        download_url: &mut params.download_url,
+        token: &params.token,
+        leaving: &leaving,
+    };
+    let joining = join::look(planner, &scene, wish).await?;
+    params.replacement = members.remove(0);
+    compose(&scene, &params, seat, &leaving, &joining)
 }
 
-impl ReplaceMember {
-    fn compose(
-        &self,
-        scene: &Scene,
-        params: &ReplaceMemberParams,
-        seat: &Seat,
-        leaving: &[&Seat],
-        joining: &Joining,
-    ) -> Result<Plan, PlanError> {
-        let new = &params.replacement;
-        let same = seat.name() == new.name && seat.host.as_ref().is_some_and(|host| host.id == new.host);
-        let by = if same { "on the same host".to_owned() } else { format!("by {}", new.name) };
-        let title = format!("{}: replace {} {by}", scene.record.name, seat.name());
-        let mut plan = super::done(self, scene, title, params)?;
-        // etcd changes members under this alarm, and nothing else mends its cause.
-        let corrupt = membership::only_alarms(scene, |a| a.name == "CORRUPT" && a.member == seat.listed.id);
-        plan.checks.extend(leaving.iter().map(|of| death(of, corrupt && of.listed.id == seat.listed.id)));
-        plan.checks.extend(rulings(scene, leaving));
-        plan.checks.extend(joining.checks.iter().cloned());
-        plan.warnings = joining.warnings().to_vec();
-        plan.warnings.extend(membership::promotion_mark(scene));
-        if leaving.len() > 1 {
-            let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
-            plan.warnings.push(format!(
-                "etcd {} adds no member while any voter is down, so all of {} are removed; add the others again afterwards",
-                scene.version(),
-                names.join(", ")
-            ));
-        }
-        let gone: Vec<MemberId> = leaving.iter().map(|seat| seat.listed.id).collect();
-        let endpoints = membership::endpoints(scene, &gone, &joining.client_urls());
-        plan.warnings.push(format!("From then on clients use: {endpoints}"));
-        if corrupt {
-            let why = "It names the member that is replaced; clear the alarm afterwards";
-            membership::let_through(&mut plan, why, "Once the new member has its vote", &endpoints);
-        }
-        let removal = remove_member::removal(scene, leaving, &params.token);
-        plan.point_of_no_return = Some(removal.point_of_no_return);
-        plan.steps = removal.steps;
-        plan.steps.extend(joining.steps(scene, false));
-        let wanted = joining.initial_cluster(scene, 1);
-        let (others, checks, hosts) = membership::update_others(scene, &gone, &wanted, &params.token);
-        plan.checks.extend(checks);
-        plan.steps.extend(others);
-        plan.hosts = removal.hosts;
-        plan.hosts.extend(joining.hosts().iter().map(|h| h.id.clone()).chain(hosts));
-        plan.hosts.sort();
-        plan.hosts.dedup();
-        let target = joining.target(scene, 1);
-        let stays = |name: &String| !leaving.iter().any(|seat| seat.name() == *name);
-        let down: Vec<String> = scene.down().into_iter().filter(stays).collect();
-        plan.steps.push(match corrupt {
-            true => membership::agreement_step(&target, &down),
-            false => membership::verify_step(&target, &down, &scene.learners(), &params.token),
-        });
-        // Its own host may be among those of the members already.
-        let new = joining.hosts().iter().filter(|h| !plan.logins.iter().any(|(known, _)| *known == h.id));
-        plan.logins.extend(new.map(login).collect::<Vec<_>>());
-        plan.confirm = Some(scene.record.name.clone());
-        plan.expected_seconds = 20;
-        Ok(plan)
+fn compose(
+    scene: &Scene,
+    params: &ReplaceMemberParams,
+    seat: &Seat,
+    leaving: &[&Seat],
+    joining: &Joining,
+) -> Result<Plan, PlanError> {
+    let new = &params.replacement;
+    let same = seat.name() == new.name && seat.host.as_ref().is_some_and(|host| host.id == new.host);
+    let by = if same { "on the same host".to_owned() } else { format!("by {}", new.name) };
+    let title = format!("{}: replace {} {by}", scene.record.name, seat.name());
+    let mut plan = super::done(KIND, scene, title, params)?;
+    // etcd changes members under this alarm, and nothing else mends its cause.
+    let corrupt = membership::only_alarms(scene, |a| a.name == "CORRUPT" && a.member == seat.listed.id);
+    plan.checks.extend(leaving.iter().map(|of| death(of, corrupt && of.listed.id == seat.listed.id)));
+    plan.checks.extend(rulings(scene, leaving));
+    plan.checks.extend(joining.checks.iter().cloned());
+    plan.warnings = joining.warnings().to_vec();
+    plan.warnings.extend(membership::promotion_mark(scene));
+    if leaving.len() > 1 {
+        let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
+        plan.warnings.push(format!(
+            "etcd {} adds no member while any voter is down, so all of {} are removed; add the others again afterwards",
+            scene.version(),
+            names.join(", ")
+        ));
     }
+    let gone: Vec<MemberId> = leaving.iter().map(|seat| seat.listed.id).collect();
+    let endpoints = membership::endpoints(scene, &gone, &joining.client_urls());
+    plan.warnings.push(format!("From then on clients use: {endpoints}"));
+    if corrupt {
+        let why = "It names the member that is replaced; clear the alarm afterwards";
+        membership::let_through(&mut plan, why, "Once the new member has its vote", &endpoints);
+    }
+    let removal = remove_member::removal(scene, leaving, &params.token);
+    plan.point_of_no_return = Some(removal.point_of_no_return);
+    plan.steps = removal.steps;
+    plan.steps.extend(joining.steps(scene, false));
+    let wanted = joining.initial_cluster(scene, 1);
+    let (others, checks, hosts) = membership::update_others(scene, &gone, &wanted, &params.token);
+    plan.checks.extend(checks);
+    plan.steps.extend(others);
+    plan.hosts = removal.hosts;
+    plan.hosts.extend(joining.hosts().iter().map(|h| h.id.clone()).chain(hosts));
+    plan.hosts.sort();
+    plan.hosts.dedup();
+    let target = joining.target(scene, 1);
+    let stays = |name: &String| !leaving.iter().any(|seat| seat.name() == *name);
+    let down: Vec<String> = scene.down().into_iter().filter(stays).collect();
+    plan.steps.push(match corrupt {
+        true => membership::agreement_step(&target, &down),
+        false => membership::verify_step(&target, &down, &scene.learners(), &params.token),
+    });
+    // Its own host may be among those of the members already.
+    let new = joining.hosts().iter().filter(|h| !plan.logins.iter().any(|(known, _)| *known == h.id));
+    plan.logins.extend(new.map(login).collect::<Vec<_>>());
+    plan.confirm = Some(scene.record.name.clone());
+    plan.expected_seconds = 20;
+    Ok(plan)
 }
 
 /// The member itself, and before 3.5.30 every other voter that is down.
@@ -195,7 +174,7 @@ pub(crate) mod tests {
             download_url: "http://mirror".into(),
             token: "20261125-ab12cd34".into(),
         };
-        ReplaceMember.compose(scene, &params, seat, &leaving, &joining).expect("a plan")
+        compose(scene, &params, seat, &leaving, &joining).expect("a plan")
     }
 
     /// The third of three is dead and a fourth host takes its place.

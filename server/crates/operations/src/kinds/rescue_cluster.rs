@@ -3,13 +3,10 @@
 //! once a person says so, and is given up only with the step that lets clients in; no live data directory and no member's etcd.conf ever
 //! holds `force-new-cluster`. Facts come from `look`, the order from `steps`; new members are then restored as any (`restore_in_place`).
 
-use super::{
-    Kind, params_of,
-    restore_in_place::{
-        Whole, Work, confs,
-        look::{Found, Site},
-        wal_dir,
-    },
+use super::restore_in_place::{
+    Whole, Work, confs,
+    look::{Found, Site},
+    wal_dir,
 };
 use crate::{
     context::Planner,
@@ -26,15 +23,13 @@ use crate::{
         restore::{Begin, STOP_WITHOUT_QUORUM_SECONDS, seconds_for},
     },
 };
-use async_trait::async_trait;
 use quorate_domain::{
     HostId,
     cluster::{ClusterMemberRecord, ClusterRecord},
-    patroni::Gap,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     snapshots::{Presence, Remains, RescueParams, RescueWay, Snapshot, Survivor},
 };
-use serde_json::Value;
 
 mod checks;
 mod look;
@@ -46,62 +41,36 @@ pub use look::survivors;
 use look::Left;
 use steps::{LeftOut, Rescue, Source};
 
-/// The kind `rescue_cluster`.
-pub struct RescueCluster;
+const KIND: OperationKind = OperationKind::RescueCluster;
 
-#[async_trait]
-impl Kind for RescueCluster {
-    fn name(&self) -> &'static str {
-        "rescue_cluster"
+pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<Plan, PlanError> {
+    super::token(planner, &mut params.token)?;
+    let record = membership::record(planner, &params.cluster).await?;
+    if record.token == params.token {
+        return Err(PlanError::field("token", "The cluster has this token: a rescued one needs another"));
     }
-
-    fn version(&self) -> u32 {
-        1
+    let left = look::look(planner, &record, &params.token, &params.unfenced).await?;
+    let way = match params.way.take() {
+        Some(way) => way,
+        None => best_way(&left)?,
+    };
+    params.way = Some(way.clone());
+    let mut chosen = Chosen { snapshot: None, release: None };
+    if let RescueWay::Snapshot { snapshot } = &way {
+        chosen.snapshot = Some(restoring::snapshot(planner, snapshot).await?);
     }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
+    if let RescueWay::Survivor { host } = &way
+        && let (Some(arch), Some(version)) = (left.archs.get(host), left.found(host).and_then(|found| found.etcd))
+    {
+        chosen.release = look::newest_patch(&planner.inventory.download_url(), version, *arch).await;
     }
-
-    fn takes_over(&self) -> bool {
-        true
-    }
-
-    fn gap(&self, _plan: &Plan) -> Gap {
-        // It has stopped already; until a person opens it again.
-        Gap::Seconds(600)
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: RescueParams = params_of(params)?;
-        super::token(planner, &mut params.token)?;
-        let record = membership::record(planner, &params.cluster).await?;
-        if record.token == params.token {
-            return Err(PlanError::field("token", "The cluster has this token: a rescued one needs another"));
-        }
-        let left = look::look(planner, &record, &params.token, &params.unfenced).await?;
-        let way = match params.way.take() {
-            Some(way) => way,
-            None => best_way(&left)?,
-        };
-        params.way = Some(way.clone());
-        let mut chosen = Chosen { snapshot: None, release: None };
-        if let RescueWay::Snapshot { snapshot } = &way {
-            chosen.snapshot = Some(restoring::snapshot(planner, snapshot).await?);
-        }
-        if let RescueWay::Survivor { host } = &way
-            && let (Some(arch), Some(version)) = (left.archs.get(host), left.found(host).and_then(|found| found.etcd))
-        {
-            chosen.release = look::newest_patch(&planner.inventory.download_url(), version, *arch).await;
-        }
-        let taken = match &chosen.snapshot {
-            Some(snapshot) => snapshot.revision,
-            None => left.remains(way_host(&way)).and_then(|remains| remains.revision),
-        };
-        let newest = left.survivors.iter().filter_map(|s| s.remains.as_ref()?.revision).max();
-        restoring::fill_in_bump(planner, &mut params.bump, taken, Some(&record.id), newest).await?;
-        self.compose(&record, &params, &way, &left, &chosen)
-    }
+    let taken = match &chosen.snapshot {
+        Some(snapshot) => snapshot.revision,
+        None => left.remains(way_host(&way)).and_then(|remains| remains.revision),
+    };
+    let newest = left.survivors.iter().filter_map(|s| s.remains.as_ref()?.revision).max();
+    restoring::fill_in_bump(planner, &mut params.bump, taken, Some(&record.id), newest).await?;
+    compose(&record, &params, &way, &left, &chosen)
 }
 
 /// What belongs to the way that was chosen.
@@ -185,106 +154,101 @@ fn fate<'a>(left: &'a Left, member: &ClusterMemberRecord) -> Fate<'a> {
     }
 }
 
-impl RescueCluster {
-    fn compose(
-        &self,
-        record: &ClusterRecord,
-        params: &RescueParams,
-        way: &RescueWay,
-        left: &Left,
-        chosen: &Chosen,
-    ) -> Result<Plan, PlanError> {
-        let fates: Vec<(&ClusterMemberRecord, Fate<'_>)> = record.members.iter().map(|m| (m, fate(left, m))).collect();
-        let mut checks = vec![checks::majority(params, left)];
-        checks.extend(fates.iter().map(|(member, fate)| checks::member_check(params, left, member, fate)));
-        let after: Vec<ClusterMemberRecord> = fates
-            .iter()
-            .filter(|(_, fate)| matches!(fate, Fate::GoesOn(..)))
-            .map(|(member, _)| (*member).clone())
-            .collect();
-        let initial: Vec<String> = after.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
-        let initial = initial.join(",");
-        let (mut works, mut remains, mut left_out, mut unfenced) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for (member, fate) in &fates {
-            match fate {
-                Fate::GoesOn(site, found) => match confs(member, found.open_conf(), &initial, &params.token) {
-                    Ok((open, closed)) => {
-                        let begin = begin(site, found, &initial, params);
-                        remains.push(left.remains(Some(&site.host.id)));
-                        checks.extend(checks::site_checks(site, found, params.bump, way, left, chosen));
-                        works.push(Work { site, found, open, closed, begin });
-                    }
-                    Err(why) => {
-                        let advice = "Repair its etcd.conf first; its page shows what differs";
-                        checks.push(Check::new("etcd_conf", &member.name, Verdict::Fail, why, advice));
-                    }
-                },
-                Fate::LeftOut(site, _) => left_out.extend(leaves(left, member, site)),
-                Fate::Unfenced(site, _) => unfenced.push(part(record, member, site, params)),
-                Fate::Unknown => {}
-            }
-        }
-        checks.push(checks::way_check(way, left, chosen, &works));
-        checks.extend(chosen.snapshot.iter().flat_map(restoring::snapshot_checks));
-        let quota = smallest_quota(works.iter().map(|work| work.open.as_str()));
-        let inherited = match (&chosen.snapshot, left.remains(way_host(way))) {
-            (Some(snapshot), _) => Inherited::of(snapshot, quota),
-            (None, Some(data)) => Inherited { alarms: Some(data.alarms.clone()), bytes: data.db_bytes.0, quota },
-            (None, None) => Inherited { quota, ..Inherited::default() },
-        };
-        checks.extend(inherited.checks());
-        let seconds = left.remains(way_host(way)).map_or(120, |remains| seconds_for(remains.bytes.0));
-        let source = source(way, chosen, &works, seconds);
-        let hosts: Vec<&Site> = works
-            .iter()
-            .map(|work| work.site)
-            .chain(
-                left.sites.iter().filter(|site| left_out.iter().any(|out: &LeftOut<'_>| out.host.id == site.host.id)),
-            )
-            .collect();
-        let (hosts, logins) = hosts.iter().map(|site| (site.host.id.clone(), login(&site.host))).unzip();
-        let rescue = Rescue {
-            whole: Whole {
-                target: ClusterTarget {
-                    members: after.iter().map(MemberTarget::from).collect(),
-                    ..ClusterTarget::from(record)
-                },
-                members: works,
-                inherited,
-                stop_seconds: STOP_WITHOUT_QUORUM_SECONDS,
-                content: chosen.snapshot.as_ref().and_then(|snapshot| snapshot.content.as_ref()),
-                token: &params.token,
-                // Of a survivor's data it is only known once that was opened.
-                revision: chosen.snapshot.as_ref().and_then(|snapshot| restoring::begins_at(snapshot, params.bump)),
-                answering: &[],
-                down: None,
+fn compose(
+    record: &ClusterRecord,
+    params: &RescueParams,
+    way: &RescueWay,
+    left: &Left,
+    chosen: &Chosen,
+) -> Result<Plan, PlanError> {
+    let fates: Vec<(&ClusterMemberRecord, Fate<'_>)> = record.members.iter().map(|m| (m, fate(left, m))).collect();
+    let mut checks = vec![checks::majority(params, left)];
+    checks.extend(fates.iter().map(|(member, fate)| checks::member_check(params, left, member, fate)));
+    let after: Vec<ClusterMemberRecord> = fates
+        .iter()
+        .filter(|(_, fate)| matches!(fate, Fate::GoesOn(..)))
+        .map(|(member, _)| (*member).clone())
+        .collect();
+    let initial: Vec<String> = after.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
+    let initial = initial.join(",");
+    let (mut works, mut remains, mut left_out, mut unfenced) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (member, fate) in &fates {
+        match fate {
+            Fate::GoesOn(site, found) => match confs(member, found.open_conf(), &initial, &params.token) {
+                Ok((open, closed)) => {
+                    let begin = begin(site, found, &initial, params);
+                    remains.push(left.remains(Some(&site.host.id)));
+                    checks.extend(checks::site_checks(site, found, params.bump, way, left, chosen));
+                    works.push(Work { site, found, open, closed, begin });
+                }
+                Err(why) => {
+                    let advice = "Repair its etcd.conf first; its page shows what differs";
+                    checks.push(Check::new("etcd_conf", &member.name, Verdict::Fail, why, advice));
+                }
             },
-            remains,
-            source,
-            left_out,
-            unfenced,
-            before: &record.members,
-            after,
-        };
-        let (steps, point_of_no_return) = rescue.build().map_err(PlanError::Shape)?;
-        Ok(Plan {
-            kind: super::Kind::name(self).into(),
-            kind_version: self.version(),
-            title: format!("Rescue {} from {}", record.name, checks::source_words(way, left, chosen)),
-            params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
-            cluster: Some(record.id.clone()),
-            cluster_name: record.name.clone(),
-            hosts,
-            steps,
-            checks,
-            warnings: checks::warnings(record, params, (left, chosen), &fates, &rescue),
-            point_of_no_return: Some(point_of_no_return),
-            expected_seconds: 60,
-            class: self.class(),
-            confirm: Some(record.name.clone()),
-            logins,
-        })
+            Fate::LeftOut(site, _) => left_out.extend(leaves(left, member, site)),
+            Fate::Unfenced(site, _) => unfenced.push(part(record, member, site, params)),
+            Fate::Unknown => {}
+        }
     }
+    checks.push(checks::way_check(way, left, chosen, &works));
+    checks.extend(chosen.snapshot.iter().flat_map(restoring::snapshot_checks));
+    let quota = smallest_quota(works.iter().map(|work| work.open.as_str()));
+    let inherited = match (&chosen.snapshot, left.remains(way_host(way))) {
+        (Some(snapshot), _) => Inherited::of(snapshot, quota),
+        (None, Some(data)) => Inherited { alarms: Some(data.alarms.clone()), bytes: data.db_bytes.0, quota },
+        (None, None) => Inherited { quota, ..Inherited::default() },
+    };
+    checks.extend(inherited.checks());
+    let seconds = left.remains(way_host(way)).map_or(120, |remains| seconds_for(remains.bytes.0));
+    let source = source(way, chosen, &works, seconds);
+    let hosts: Vec<&Site> = works
+        .iter()
+        .map(|work| work.site)
+        .chain(left.sites.iter().filter(|site| left_out.iter().any(|out: &LeftOut<'_>| out.host.id == site.host.id)))
+        .collect();
+    let (hosts, logins) = hosts.iter().map(|site| (site.host.id.clone(), login(&site.host))).unzip();
+    let rescue = Rescue {
+        whole: Whole {
+            target: ClusterTarget {
+                members: after.iter().map(MemberTarget::from).collect(),
+                ..ClusterTarget::from(record)
+            },
+            members: works,
+            inherited,
+            stop_seconds: STOP_WITHOUT_QUORUM_SECONDS,
+            content: chosen.snapshot.as_ref().and_then(|snapshot| snapshot.content.as_ref()),
+            token: &params.token,
+            // Of a survivor's data it is only known once that was opened.
+            revision: chosen.snapshot.as_ref().and_then(|snapshot| restoring::begins_at(snapshot, params.bump)),
+            answering: &[],
+            down: None,
+        },
+        remains,
+        source,
+        left_out,
+        unfenced,
+        before: &record.members,
+        after,
+    };
+    let (steps, point_of_no_return) = rescue.build().map_err(PlanError::Shape)?;
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("Rescue {} from {}", record.name, checks::source_words(way, left, chosen)),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        cluster: Some(record.id.clone()),
+        cluster_name: record.name.clone(),
+        hosts,
+        steps,
+        checks,
+        warnings: checks::warnings(record, params, (left, chosen), &fates, &rescue),
+        point_of_no_return: Some(point_of_no_return),
+        expected_seconds: 60,
+        class: KIND.traits().class,
+        confirm: Some(record.name.clone()),
+        logins,
+    })
 }
 
 fn begin<'a>(site: &'a Site, found: &'a Found, initial_cluster: &'a str, params: &'a RescueParams) -> Begin<'a> {

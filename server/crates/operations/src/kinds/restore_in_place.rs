@@ -2,7 +2,6 @@
 //! typed, old data is set aside, clients are let in only once a person says so, and until then undo brings all of it back.
 //! Facts come from `look`, the order from `steps`; what restores share is in `restoring`.
 
-use super::{Kind, params_of};
 use crate::{
     context::Planner,
     effect::ClusterTarget,
@@ -13,18 +12,16 @@ use crate::{
     restoring::{self, Inherited, smallest_quota},
     steps::restore::{Begin, STOP_SECONDS},
 };
-use async_trait::async_trait;
 use quorate_domain::{
     cluster::{ClusterMemberRecord, ClusterRecord},
     etcd_conf::{Setting, is_found_by_discovery, setting, with_settings},
     names::split_url,
-    patroni::Gap,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     quorum::Tolerance,
     snapshots::{Bump, RestoreInPlaceParams, Snapshot},
     words::all_stop,
 };
-use serde_json::Value;
 
 pub(super) mod look;
 mod steps;
@@ -33,114 +30,88 @@ pub(super) use steps::{Whole, Work, content_guard, ports};
 
 use look::{Found, Live, Site};
 
-/// The kind `restore_in_place`.
-pub struct RestoreInPlace;
+const KIND: OperationKind = OperationKind::RestoreInPlace;
 
-#[async_trait]
-impl Kind for RestoreInPlace {
-    fn name(&self) -> &'static str {
-        "restore_in_place"
+pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) -> Result<Plan, PlanError> {
+    super::token(planner, &mut params.token)?;
+    let record = membership::record(planner, &params.cluster).await?;
+    if record.token == params.token {
+        return Err(PlanError::field("token", "The cluster has this token: a restored one needs another"));
     }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    fn gap(&self, _plan: &Plan) -> Gap {
-        // Until a person opens it again: minutes at least.
-        Gap::Seconds(600)
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: RestoreInPlaceParams = params_of(params)?;
-        super::token(planner, &mut params.token)?;
-        let record = membership::record(planner, &params.cluster).await?;
-        if record.token == params.token {
-            return Err(PlanError::field("token", "The cluster has this token: a restored one needs another"));
-        }
-        let snapshot = restoring::snapshot(planner, &params.snapshot).await?;
-        let (live, sites) = tokio::join!(look::live(planner, &record), look::sites(planner, &record, &params.token));
-        let (sites, elsewhere) = sites?;
-        restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, Some(&record.id), live.revision).await?;
-        self.compose(&record, &params, &snapshot, &live, &sites, &elsewhere)
-    }
+    let snapshot = restoring::snapshot(planner, &params.snapshot).await?;
+    let (live, sites) = tokio::join!(look::live(planner, &record), look::sites(planner, &record, &params.token));
+    let (sites, elsewhere) = sites?;
+    restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, Some(&record.id), live.revision).await?;
+    compose(&record, &params, &snapshot, &live, &sites, &elsewhere)
 }
 
-impl RestoreInPlace {
-    /// `elsewhere`: names of members on hosts that the console does not know.
-    fn compose(
-        &self,
-        record: &ClusterRecord,
-        params: &RestoreInPlaceParams,
-        snapshot: &Snapshot,
-        live: &Live,
-        sites: &[Site],
-        elsewhere: &[String],
-    ) -> Result<Plan, PlanError> {
-        let mut checks = restoring::snapshot_checks(snapshot);
-        checks.push(members_check(record, live));
-        checks.extend(elsewhere.iter().map(|name| unknown(name)));
-        for site in sites {
-            checks.extend(site_checks(site, snapshot, params.bump));
-        }
-        let initial_cluster: Vec<String> =
-            record.members.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
-        let initial_cluster = initial_cluster.join(",");
-        let mut works = Vec::new();
-        for site in sites {
-            let Ok(found) = &site.found else { continue };
-            match confs(&site.member, found.open_conf(), &initial_cluster, &params.token) {
-                Ok((open, closed)) => {
-                    let begin = begin(site, found, &initial_cluster, params);
-                    works.push(Work { site, found, open, closed, begin });
-                }
-                Err(why) => {
-                    let advice = "Repair its etcd.conf first; its page shows what differs";
-                    checks.push(Check::new("etcd_conf", &site.member.name, Verdict::Fail, why, advice));
-                }
+/// `elsewhere`: names of members on hosts that the console does not know.
+fn compose(
+    record: &ClusterRecord,
+    params: &RestoreInPlaceParams,
+    snapshot: &Snapshot,
+    live: &Live,
+    sites: &[Site],
+    elsewhere: &[String],
+) -> Result<Plan, PlanError> {
+    let mut checks = restoring::snapshot_checks(snapshot);
+    checks.push(members_check(record, live));
+    checks.extend(elsewhere.iter().map(|name| unknown(name)));
+    for site in sites {
+        checks.extend(site_checks(site, snapshot, params.bump));
+    }
+    let initial_cluster: Vec<String> = record.members.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
+    let initial_cluster = initial_cluster.join(",");
+    let mut works = Vec::new();
+    for site in sites {
+        let Ok(found) = &site.found else { continue };
+        match confs(&site.member, found.open_conf(), &initial_cluster, &params.token) {
+            Ok((open, closed)) => {
+                let begin = begin(site, found, &initial_cluster, params);
+                works.push(Work { site, found, open, closed, begin });
+            }
+            Err(why) => {
+                let advice = "Repair its etcd.conf first; its page shows what differs";
+                checks.push(Check::new("etcd_conf", &site.member.name, Verdict::Fail, why, advice));
             }
         }
-        let (named, sealed) = restoring::named(snapshot);
-        let down = live.confirmed.as_ref().ok().map(|seen| {
-            let down = seen.roster.members.iter().filter(|m| !m.healthy);
-            down.map(|m| m.name.clone()).collect()
-        });
-        let inherited = Inherited::of(snapshot, smallest_quota(works.iter().map(|work| work.open.as_str())));
-        checks.extend(inherited.checks());
-        let whole = Whole {
-            inherited,
-            stop_seconds: STOP_SECONDS,
-            target: ClusterTarget::from(record),
-            members: works,
-            content: snapshot.content.as_ref(),
-            token: &params.token,
-            revision: restoring::begins_at(snapshot, params.bump),
-            answering: &live.answering,
-            down,
-        };
-        let (steps, point_of_no_return) = whole.build(&named, sealed);
-        Ok(Plan {
-            kind: super::Kind::name(self).into(),
-            kind_version: self.version(),
-            title: format!("Restore {} from {}", record.name, snapshot.name),
-            params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
-            cluster: Some(record.id.clone()),
-            cluster_name: record.name.clone(),
-            hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
-            steps,
-            checks,
-            warnings: warnings(record, params, snapshot, live),
-            point_of_no_return: Some(point_of_no_return),
-            expected_seconds: 30,
-            class: self.class(),
-            confirm: Some(record.name.clone()),
-            logins: sites.iter().map(|site| login(&site.host)).collect(),
-        })
     }
+    let (named, sealed) = restoring::named(snapshot);
+    let down = live.confirmed.as_ref().ok().map(|seen| {
+        let down = seen.roster.members.iter().filter(|m| !m.healthy);
+        down.map(|m| m.name.clone()).collect()
+    });
+    let inherited = Inherited::of(snapshot, smallest_quota(works.iter().map(|work| work.open.as_str())));
+    checks.extend(inherited.checks());
+    let whole = Whole {
+        inherited,
+        stop_seconds: STOP_SECONDS,
+        target: ClusterTarget::from(record),
+        members: works,
+        content: snapshot.content.as_ref(),
+        token: &params.token,
+        revision: restoring::begins_at(snapshot, params.bump),
+        answering: &live.answering,
+        down,
+    };
+    let (steps, point_of_no_return) = whole.build(&named, sealed);
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("Restore {} from {}", record.name, snapshot.name),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        cluster: Some(record.id.clone()),
+        cluster_name: record.name.clone(),
+        hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
+        steps,
+        checks,
+        warnings: warnings(record, params, snapshot, live),
+        point_of_no_return: Some(point_of_no_return),
+        expected_seconds: 30,
+        class: KIND.traits().class,
+        confirm: Some(record.name.clone()),
+        logins: sites.iter().map(|site| login(&site.host)).collect(),
+    })
 }
 
 fn begin<'a>(

@@ -1,7 +1,7 @@
 //! A new cluster on other hosts whose members all begin with a snapshot. Shares everything with an install but the beginning: data
 //! is there before the first start, and each member is held against the snapshot before the console takes the cluster over.
 
-use super::{Kind, install_cluster, params_of, restore_in_place::content_guard};
+use super::{install_cluster, restore_in_place::content_guard};
 use crate::{
     context::Planner,
     effect::{ClusterTarget, Condition, Effect, SnapshotWork},
@@ -11,47 +11,29 @@ use crate::{
     restoring::{self, Inherited},
     steps::{Part, accounts, binaries, restore::Begin},
 };
-use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_domain::{
     cluster::ClusterRecord,
     host::HostSummary,
     install::{BinarySource, InstallParams},
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     snapshots::{RestoreNewParams, Snapshot},
 };
-use serde_json::Value;
 
-/// The kind `restore_new`.
-pub struct RestoreNew;
+const KIND: OperationKind = OperationKind::RestoreNew;
 
-#[async_trait]
-impl Kind for RestoreNew {
-    fn name(&self) -> &'static str {
-        "restore_new"
-    }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: RestoreNewParams = params_of(params)?;
-        let snapshot = restoring::snapshot(planner, &params.snapshot).await?;
-        let seen = install_cluster::look(planner, params.install).await.map_err(|error| within("install", error))?;
-        restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
-        params.install = seen.params.clone();
-        let others = planner.inventory.all_clusters().await?;
-        let mut plan = self.compose(&params, &seen.hosts, &seen.survey, &seen.release, &snapshot, &others)?;
-        let hosts = seen.hosts.iter().zip(&seen.survey.hosts);
-        let staging = join_all(hosts.map(|(host, seen)| staging_check(host, seen, &snapshot))).await;
-        plan.checks.extend(staging.into_iter().flatten());
-        Ok(plan)
-    }
+pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Result<Plan, PlanError> {
+    let snapshot = restoring::snapshot(planner, &params.snapshot).await?;
+    let seen = install_cluster::look(planner, params.install).await.map_err(|error| within("install", error))?;
+    restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
+    params.install = seen.params.clone();
+    let others = planner.inventory.all_clusters().await?;
+    let mut plan = compose(&params, &seen.hosts, &seen.survey, &seen.release, &snapshot, &others)?;
+    let hosts = seen.hosts.iter().zip(&seen.survey.hosts);
+    let staging = join_all(hosts.map(|(host, seen)| staging_check(host, seen, &snapshot))).await;
+    plan.checks.extend(staging.into_iter().flatten());
+    Ok(plan)
 }
 
 /// Of a host that is not reached another check says so.
@@ -73,55 +55,52 @@ fn within(part: &str, error: PlanError) -> PlanError {
     }
 }
 
-impl RestoreNew {
-    fn compose(
-        &self,
-        params: &RestoreNewParams,
-        hosts: &[HostSummary],
-        survey: &Survey,
-        release: &Resolved,
-        snapshot: &Snapshot,
-        others: &[ClusterRecord],
-    ) -> Result<Plan, PlanError> {
-        let install = &params.install;
-        let target = install_cluster::target(install);
-        let mut checks = restoring::snapshot_checks(snapshot);
-        checks.push(restoring::version_check("", snapshot, install.version, params.bump));
-        checks.extend(Inherited::of(snapshot, install.quota.0).checks());
-        checks.extend(survey.checks(install, hosts));
-        checks.extend(release.checks.iter().cloned());
-        checks.extend(same_machine(hosts));
+fn compose(
+    params: &RestoreNewParams,
+    hosts: &[HostSummary],
+    survey: &Survey,
+    release: &Resolved,
+    snapshot: &Snapshot,
+    others: &[ClusterRecord],
+) -> Result<Plan, PlanError> {
+    let install = &params.install;
+    let target = install_cluster::target(install);
+    let mut checks = restoring::snapshot_checks(snapshot);
+    checks.push(restoring::version_check("", snapshot, install.version, params.bump));
+    checks.extend(Inherited::of(snapshot, install.quota.0).checks());
+    checks.extend(survey.checks(install, hosts));
+    checks.extend(release.checks.iter().cloned());
+    checks.extend(same_machine(hosts));
+    checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, seen)| {
+        Some(restoring::disk_check(&host.name, snapshot, Some(seen.facts.as_ref().ok()?.data_free.0)))
+    }));
+    if install.source == BinarySource::Installed {
         checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, seen)| {
-            Some(restoring::disk_check(&host.name, snapshot, Some(seen.facts.as_ref().ok()?.data_free.0)))
+            let has = seen.facts.as_ref().ok()?.etcd.binaries.iter().any(|(name, _)| name == "etcdutl");
+            let advice = "Put etcdutl of the same release beside etcd, or let the release be brought";
+            (!has).then(|| Check::new("etcdutl", &host.name, Verdict::Fail, "there is no etcdutl", advice))
         }));
-        if install.source == BinarySource::Installed {
-            checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, seen)| {
-                let has = seen.facts.as_ref().ok()?.etcd.binaries.iter().any(|(name, _)| name == "etcdutl");
-                let advice = "Put etcdutl of the same release beside etcd, or let the release be brought";
-                (!has).then(|| Check::new("etcdutl", &host.name, Verdict::Fail, "there is no etcdutl", advice))
-            }));
-        }
-        checks.push(apart(&target, install, others));
-        let mut warnings = install_cluster::warnings(install, release);
-        warnings.push(restoring::bump_words(params.bump));
-        Ok(Plan {
-            kind: self.name().into(),
-            kind_version: self.version(),
-            title: format!("Restore {} into the new cluster {}", snapshot.name, install.name),
-            cluster: None,
-            cluster_name: install.name.clone(),
-            hosts: hosts.iter().map(|h| h.id.clone()).collect(),
-            steps: steps(params, &Provision::new(install, hosts, survey, release), &target, snapshot),
-            checks,
-            warnings,
-            point_of_no_return: None,
-            expected_seconds: 30,
-            class: self.class(),
-            confirm: None,
-            logins: hosts.iter().map(login).collect(),
-            params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
-        })
     }
+    checks.push(apart(&target, install, others));
+    let mut warnings = install_cluster::warnings(install, release);
+    warnings.push(restoring::bump_words(params.bump));
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("Restore {} into the new cluster {}", snapshot.name, install.name),
+        cluster: None,
+        cluster_name: install.name.clone(),
+        hosts: hosts.iter().map(|h| h.id.clone()).collect(),
+        steps: steps(params, &Provision::new(install, hosts, survey, release), &target, snapshot),
+        checks,
+        warnings,
+        point_of_no_return: None,
+        expected_seconds: 30,
+        class: KIND.traits().class,
+        confirm: None,
+        logins: hosts.iter().map(login).collect(),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+    })
 }
 
 /// Two clusters with one peer URL or token take each other's members for their own.
@@ -233,7 +212,7 @@ pub(crate) mod tests {
         let release = Resolved::of_archive(&install, Arch::Amd64, "ab12");
         let snapshot = restoring::tests::sample();
         let params = RestoreNewParams { snapshot: snapshot.id.clone(), bump: Bump::Not, install };
-        RestoreNew.compose(&params, &hosts, &survey, &release, &snapshot, others).expect("a plan")
+        compose(&params, &hosts, &survey, &release, &snapshot, others).expect("a plan")
     }
 
     /// Three fresh hosts.

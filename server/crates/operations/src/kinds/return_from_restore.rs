@@ -1,12 +1,9 @@
 //! What a restore in place set aside comes back, after clients were let in: all that was written since is set aside in its turn, and
 //! undo brings that back. The other way round of `restore_in_place`, by the same holds and with the same words.
 
-use super::{
-    Kind, params_of,
-    restore_in_place::{
-        look::{self, Found, Live, Site},
-        members_check, ports, unknown, wal_dir,
-    },
+use super::restore_in_place::{
+    look::{self, Found, Live, Site},
+    members_check, ports, unknown, wal_dir,
 };
 use crate::{
     context::Planner,
@@ -17,20 +14,17 @@ use crate::{
     provision::login,
     steps::{Part, files, hold, restore, restore::Begin, restored_note, service},
 };
-use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_domain::{
     cluster::ClusterRecord,
     etcd_conf::setting,
-    patroni::Gap,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     snapshots::ReturnParams,
     words::{all_stop, counted},
 };
-use serde_json::Value;
 
-/// The kind `return_from_restore`.
-pub struct ReturnFromRestore;
+const KIND: OperationKind = OperationKind::ReturnFromRestore;
 
 /// What the restore kept on a host beside the data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,40 +35,20 @@ struct Kept {
     revision: Option<u64>,
 }
 
-#[async_trait]
-impl Kind for ReturnFromRestore {
-    fn name(&self) -> &'static str {
-        "return_from_restore"
+pub(super) async fn plan(planner: &Planner, mut params: ReturnParams) -> Result<Plan, PlanError> {
+    super::token(planner, &mut params.token)?;
+    let record = membership::record(planner, &params.cluster).await?;
+    if params.restored.is_empty() {
+        params.restored.clone_from(&record.token);
     }
-
-    fn version(&self) -> u32 {
-        1
+    quorate_domain::names::check_name(&params.restored).map_err(|why| PlanError::field("restored", why))?;
+    if [&params.restored, &record.token].contains(&&params.token) {
+        return Err(PlanError::field("token", "An earlier operation has this token: leave it out"));
     }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    fn gap(&self, _plan: &Plan) -> Gap {
-        Gap::Seconds(60)
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: ReturnParams = params_of(params)?;
-        super::token(planner, &mut params.token)?;
-        let record = membership::record(planner, &params.cluster).await?;
-        if params.restored.is_empty() {
-            params.restored.clone_from(&record.token);
-        }
-        quorate_domain::names::check_name(&params.restored).map_err(|why| PlanError::field("restored", why))?;
-        if [&params.restored, &record.token].contains(&&params.token) {
-            return Err(PlanError::field("token", "An earlier operation has this token: leave it out"));
-        }
-        let (live, sites) = tokio::join!(look::live(planner, &record), look::sites(planner, &record, &params.restored));
-        let (sites, elsewhere) = sites?;
-        let kept = join_all(sites.iter().map(|site| kept(planner, site, &params.restored))).await;
-        self.compose(&record, &params, &live, &sites, &kept, &elsewhere)
-    }
+    let (live, sites) = tokio::join!(look::live(planner, &record), look::sites(planner, &record, &params.restored));
+    let (sites, elsewhere) = sites?;
+    let kept = join_all(sites.iter().map(|site| kept(planner, site, &params.restored))).await;
+    compose(&record, &params, &live, &sites, &kept, &elsewhere)
 }
 
 async fn kept(planner: &Planner, site: &Site, restored: &str) -> Kept {
@@ -98,43 +72,40 @@ struct Work<'a> {
     begin: Begin<'a>,
 }
 
-impl ReturnFromRestore {
-    fn compose(
-        &self,
-        record: &ClusterRecord,
-        params: &ReturnParams,
-        live: &Live,
-        sites: &[Site],
-        kept: &[Kept],
-        elsewhere: &[String],
-    ) -> Result<Plan, PlanError> {
-        let mut checks = vec![members_check(record, live)];
-        checks.extend(elsewhere.iter().map(|name| unknown(name)));
-        checks.extend(sites.iter().zip(kept).map(|(site, kept)| site_check(site, kept)));
-        checks.extend(kept.iter().find_map(|kept| another_size(record, kept)));
-        let works: Vec<Work<'_>> = sites.iter().zip(kept).filter_map(|(site, kept)| work(site, kept, params)).collect();
-        let revision = kept.iter().filter_map(|kept| kept.revision).max();
-        let steps = steps(record, params, live, &works);
-        // Clients are let in by the start; what they write from then on must not be taken back in silence.
-        let starts = steps.iter().position(|step| step.key == "start").and_then(|at| u32::try_from(at).ok());
-        Ok(Plan {
-            kind: self.name().into(),
-            kind_version: self.version(),
-            title: format!("Return {} to what it was before its restore", record.name),
-            params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
-            cluster: Some(record.id.clone()),
-            cluster_name: record.name.clone(),
-            hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
-            steps,
-            checks,
-            warnings: warnings(record, live, revision),
-            point_of_no_return: starts,
-            expected_seconds: 20,
-            class: self.class(),
-            confirm: Some(record.name.clone()),
-            logins: sites.iter().map(|site| login(&site.host)).collect(),
-        })
-    }
+fn compose(
+    record: &ClusterRecord,
+    params: &ReturnParams,
+    live: &Live,
+    sites: &[Site],
+    kept: &[Kept],
+    elsewhere: &[String],
+) -> Result<Plan, PlanError> {
+    let mut checks = vec![members_check(record, live)];
+    checks.extend(elsewhere.iter().map(|name| unknown(name)));
+    checks.extend(sites.iter().zip(kept).map(|(site, kept)| site_check(site, kept)));
+    checks.extend(kept.iter().find_map(|kept| another_size(record, kept)));
+    let works: Vec<Work<'_>> = sites.iter().zip(kept).filter_map(|(site, kept)| work(site, kept, params)).collect();
+    let revision = kept.iter().filter_map(|kept| kept.revision).max();
+    let steps = steps(record, params, live, &works);
+    // Clients are let in by the start; what they write from then on must not be taken back in silence.
+    let starts = steps.iter().position(|step| step.key == "start").and_then(|at| u32::try_from(at).ok());
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("Return {} to what it was before its restore", record.name),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        cluster: Some(record.id.clone()),
+        cluster_name: record.name.clone(),
+        hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
+        steps,
+        checks,
+        warnings: warnings(record, live, revision),
+        point_of_no_return: starts,
+        expected_seconds: 20,
+        class: KIND.traits().class,
+        confirm: Some(record.name.clone()),
+        logins: sites.iter().map(|site| login(&site.host)).collect(),
+    })
 }
 
 fn work<'a>(site: &'a Site, kept: &'a Kept, params: &'a ReturnParams) -> Option<Work<'a>> {
@@ -282,7 +253,7 @@ pub(crate) mod tests {
         let live = Live { answering, revision: Some(Wide(1500)), confirmed: scene.seen };
         let (restored, token) = ("restored".into(), "20261125-ab12cd34".into());
         let params = ReturnParams { cluster: record.id.clone(), restored, token };
-        ReturnFromRestore.compose(&record, &params, &live, &sites, &kept, &[]).expect("a plan")
+        compose(&record, &params, &live, &sites, &kept, &[]).expect("a plan")
     }
 
     /// Three members return.

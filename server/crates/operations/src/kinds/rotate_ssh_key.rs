@@ -3,7 +3,6 @@
 //! stays with the console as long as one host needs it. No host is claimed, because nothing of the login but one line is touched: whatever works on
 //! one goes on. How each part is done is `core::ssh_keys`'.
 
-use super::{Kind, params_of};
 use crate::{
     context::Planner,
     effect::{Effect, Place, SshKeyWork, WhichKey},
@@ -12,17 +11,16 @@ use crate::{
     provision::login,
     steps::Part,
 };
-use async_trait::async_trait;
 use futures::{StreamExt, stream};
 use quorate_domain::{
     SshKeyId,
     host::{HostSummary, Trust},
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     ssh_key::RotateSshKeyParams,
     words::counted,
 };
 use quorate_remote::{Command, beside};
-use serde_json::Value;
 use std::time::Duration;
 
 /// A host that is there answers much sooner.
@@ -34,8 +32,7 @@ const MOST_BEFORE: usize = 1;
 /// What to do about hosts that are left behind.
 const LATER: &str = "It stays with the key before; once it is reached, finish under Settings, SSH keys";
 
-/// The kind `rotate_ssh_key`.
-pub struct RotateSshKey;
+const KIND: OperationKind = OperationKind::RotateSshKey;
 
 /// A host that is entered with one of the console's own keys.
 struct Seen {
@@ -44,38 +41,22 @@ struct Seen {
     refused: Option<String>,
 }
 
-#[async_trait]
-impl Kind for RotateSshKey {
-    fn name(&self) -> &'static str {
-        "rotate_ssh_key"
+pub(super) async fn plan(planner: &Planner, params: RotateSshKeyParams) -> Result<Plan, PlanError> {
+    let before = planner.inventory.ssh_keys_before().await?;
+    if params.finish && before.is_empty() {
+        return Err(PlanError::field(
+            "finish",
+            "Every host knows the console's present key; nothing is left to finish",
+        ));
     }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let params: RotateSshKeyParams = params_of(params)?;
-        let before = planner.inventory.ssh_keys_before().await?;
-        if params.finish && before.is_empty() {
-            return Err(PlanError::field(
-                "finish",
-                "Every host knows the console's present key; nothing is left to finish",
-            ));
-        }
-        let (own, others): (Vec<_>, Vec<_>) =
-            planner.inventory.all_hosts().await?.into_iter().partition(|host| own(host, &before));
-        let due = own.into_iter().filter(|host| !params.finish || host.key.is_some());
-        let seen = stream::iter(due).map(|host| async {
-            let refused = enter(planner, &host).await.err().map(|error| error.to_string());
-            Seen { host, refused }
-        });
-        self.compose(&params, &before, seen.buffered(AT_ONCE).collect().await, &others)
-    }
+    let (own, others): (Vec<_>, Vec<_>) =
+        planner.inventory.all_hosts().await?.into_iter().partition(|host| own(host, &before));
+    let due = own.into_iter().filter(|host| !params.finish || host.key.is_some());
+    let seen = stream::iter(due).map(|host| async {
+        let refused = enter(planner, &host).await.err().map(|error| error.to_string());
+        Seen { host, refused }
+    });
+    compose(&params, &before, seen.buffered(AT_ONCE).collect().await, &others)
 }
 
 /// Whatever the command comes to, somebody is there to run it or to refuse: an open connection alone may be to a host that is off since.
@@ -90,46 +71,40 @@ fn own(host: &HostSummary, before: &[SshKeyId]) -> bool {
     host.key.as_ref().is_none_or(|key| before.contains(key))
 }
 
-impl RotateSshKey {
-    fn compose(
-        &self,
-        params: &RotateSshKeyParams,
-        before: &[SshKeyId],
-        seen: Vec<Seen>,
-        others: &[HostSummary],
-    ) -> Result<Plan, PlanError> {
-        let reached: Vec<&HostSummary> =
-            seen.iter().filter(|seen| seen.refused.is_none()).map(|seen| &seen.host).collect();
-        let steps = steps(params.finish, &reached);
-        let what = if params.finish { "Finish the rotation of" } else { "Rotate" };
-        let on =
-            if reached.is_empty() { String::new() } else { format!(" on {}", counted(reached.len() as u64, "host")) };
-        let mut checks: Vec<Check> = seen.iter().map(reach).collect();
-        if !params.finish && before.len() > MOST_BEFORE {
-            let answer = format!("{} of before are needed yet", counted(before.len() as u64, "key"));
-            let advice =
-                "Finish the rotations of before under Settings, SSH keys, or forget hosts that are gone for good";
-            checks.insert(0, Check::new("keys_before", "", Verdict::Fail, answer, advice));
-        }
-        Ok(Plan {
-            kind: self.name().into(),
-            kind_version: self.version(),
-            title: format!("{what} the console's SSH key{on}"),
-            params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
-            cluster: None,
-            cluster_name: String::new(),
-            hosts: Vec::new(),
-            // What is forgotten does not come back.
-            point_of_no_return: u32::try_from(steps.len()).ok().map(|steps| steps.saturating_sub(1)),
-            steps,
-            checks,
-            warnings: warnings(params.finish, others),
-            expected_seconds: 5,
-            class: self.class(),
-            confirm: None,
-            logins: reached.into_iter().map(login).collect(),
-        })
+fn compose(
+    params: &RotateSshKeyParams,
+    before: &[SshKeyId],
+    seen: Vec<Seen>,
+    others: &[HostSummary],
+) -> Result<Plan, PlanError> {
+    let reached: Vec<&HostSummary> = seen.iter().filter(|seen| seen.refused.is_none()).map(|seen| &seen.host).collect();
+    let steps = steps(params.finish, &reached);
+    let what = if params.finish { "Finish the rotation of" } else { "Rotate" };
+    let on = if reached.is_empty() { String::new() } else { format!(" on {}", counted(reached.len() as u64, "host")) };
+    let mut checks: Vec<Check> = seen.iter().map(reach).collect();
+    if !params.finish && before.len() > MOST_BEFORE {
+        let answer = format!("{} of before are needed yet", counted(before.len() as u64, "key"));
+        let advice = "Finish the rotations of before under Settings, SSH keys, or forget hosts that are gone for good";
+        checks.insert(0, Check::new("keys_before", "", Verdict::Fail, answer, advice));
     }
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("{what} the console's SSH key{on}"),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        cluster: None,
+        cluster_name: String::new(),
+        hosts: Vec::new(),
+        // What is forgotten does not come back.
+        point_of_no_return: u32::try_from(steps.len()).ok().map(|steps| steps.saturating_sub(1)),
+        steps,
+        checks,
+        warnings: warnings(params.finish, others),
+        expected_seconds: 5,
+        class: KIND.traits().class,
+        confirm: None,
+        logins: reached.into_iter().map(login).collect(),
+    })
 }
 
 fn steps(finish: bool, hosts: &[&HostSummary]) -> Vec<Step> {
@@ -189,7 +164,7 @@ pub(crate) mod tests {
 
     fn compose(finish: bool, before: u8, seen: Vec<Seen>) -> Plan {
         let before: Vec<SshKeyId> = (0..before).map(|n| SshKeyId::from_random([n; 10])).collect();
-        RotateSshKey.compose(&RotateSshKeyParams { finish }, &before, seen, &[]).expect("a plan")
+        compose(&RotateSshKeyParams { finish }, &before, seen, &[]).expect("a plan")
     }
 
     /// Two hosts that answer and one that is off.

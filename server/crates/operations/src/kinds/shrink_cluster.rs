@@ -1,62 +1,35 @@
 //! A cluster goes down to fewer voters, in the order that keeps the most fault tolerance at each moment: those that are
 //! down first, the leader last. Each leaves as `remove_member` has it. Growing is `add_member` with several hosts.
 
-use super::{Kind, params_of, remove_member};
+use super::remove_member;
 use crate::{
     context::Planner,
     error::PlanError,
     membership::{Scene, Seat},
     plan::Plan,
 };
-use async_trait::async_trait;
-use quorate_domain::{membership::ShrinkParams, plan::OperationClass, words::counted};
-use serde_json::Value;
+use quorate_domain::{membership::ShrinkParams, operation::OperationKind, words::counted};
 
-/// The kind `shrink_cluster`.
-pub struct ShrinkCluster;
+const KIND: OperationKind = OperationKind::ShrinkCluster;
 
-#[async_trait]
-impl Kind for ShrinkCluster {
-    fn name(&self) -> &'static str {
-        "shrink_cluster"
-    }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: ShrinkParams = params_of(params)?;
-        let scene = Scene::look(planner, &params.cluster).await?;
-        super::token(planner, &mut params.token)?;
-        let leaving = leaving(&scene, &mut params)?;
-        let clients = remove_member::clients_of(&scene, &leaving).await;
-        self.compose(&scene, &params, &leaving, &clients)
-    }
+pub(super) async fn plan(planner: &Planner, mut params: ShrinkParams) -> Result<Plan, PlanError> {
+    let scene = Scene::look(planner, &params.cluster).await?;
+    super::token(planner, &mut params.token)?;
+    let leaving = leaving(&scene, &mut params)?;
+    let clients = remove_member::clients_of(&scene, &leaving).await;
+    compose(&scene, &params, &leaving, &clients)
 }
 
-impl ShrinkCluster {
-    fn compose(
-        &self,
-        scene: &Scene,
-        params: &ShrinkParams,
-        leaving: &[&Seat],
-        clients: &[String],
-    ) -> Result<Plan, PlanError> {
-        let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
-        let voters = counted(u64::from(params.voters), "voter");
-        let title = format!("{}: shrink to {voters}, without {}", scene.record.name, names.join(", "));
-        let mut plan = super::done(self, scene, title, params)?;
-        if !leaving.is_empty() {
-            plan = remove_member::leave(plan, scene, leaving, &params.token, clients);
-            plan.expected_seconds = 3 * u32::try_from(leaving.len()).unwrap_or(1) + 3;
-        }
-        Ok(plan)
+fn compose(scene: &Scene, params: &ShrinkParams, leaving: &[&Seat], clients: &[String]) -> Result<Plan, PlanError> {
+    let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
+    let voters = counted(u64::from(params.voters), "voter");
+    let title = format!("{}: shrink to {voters}, without {}", scene.record.name, names.join(", "));
+    let mut plan = super::done(KIND, scene, title, params)?;
+    if !leaving.is_empty() {
+        plan = remove_member::leave(plan, scene, leaving, &params.token, clients);
+        plan.expected_seconds = 3 * u32::try_from(leaving.len()).unwrap_or(1) + 3;
     }
+    Ok(plan)
 }
 
 /// Who leaves, in order; fills in what was left open. Nobody while the cluster confirms no members, which a check says.
@@ -90,7 +63,7 @@ pub(crate) mod tests {
     fn plan_of(scene: &Scene, voters: u32) -> Result<Plan, PlanError> {
         let mut params = ShrinkParams { cluster: scene.record.id.clone(), voters, token: "20261125-ab12cd34".into() };
         let leaving = leaving(scene, &mut params)?;
-        ShrinkCluster.compose(scene, &params, &leaving, &[])
+        compose(scene, &params, &leaving, &[])
     }
 
     /// Five go down to three.

@@ -2,7 +2,6 @@
 //! outage: the name is typed, nothing is deleted, and undo brings all of it back. It asks nothing that takes a quorum, because a
 //! cluster without one must be removable too; an etcd that says by itself that it is another cluster's by now is left alone.
 
-use super::{Kind, params_of};
 use crate::{
     context::Planner,
     effect::{ClusterTarget, Effect, MemberTarget, NewCluster, Place},
@@ -12,27 +11,24 @@ use crate::{
     provision::login,
     steps::{Part, service},
 };
-use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_domain::{
     cluster::{ClusterMemberRecord, ClusterRecord},
     host::HostSummary,
     membership::UninstallParams,
     names::split_url,
-    patroni::Gap,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
     words::all_stop,
 };
 use quorate_etcd::{Consistency, MemberList};
-use serde_json::Value;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// For the way to a member and its answer.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// The kind `uninstall_cluster`.
-pub struct UninstallCluster;
+const KIND: OperationKind = OperationKind::UninstallCluster;
 
 /// A recorded member and whether its host was reached.
 struct Site {
@@ -43,67 +39,44 @@ struct Site {
     list: Option<MemberList>,
 }
 
-#[async_trait]
-impl Kind for UninstallCluster {
-    fn name(&self) -> &'static str {
-        "uninstall_cluster"
-    }
-
-    fn version(&self) -> u32 {
-        // 2: a cluster is registered with the data directory of each member.
-        2
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    fn gap(&self, _plan: &Plan) -> Gap {
-        Gap::ForGood
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: UninstallParams = params_of(params)?;
-        super::token(planner, &mut params.token)?;
-        let record = membership::record(planner, &params.cluster).await?;
-        let (mut sites, mut elsewhere) = (Vec::new(), Vec::new());
-        for member in &record.members {
-            match planner.host_of(member).await? {
-                Some(host) => sites.push((member.clone(), host)),
-                None => elsewhere.push(member.name.clone()),
-            }
+pub(super) async fn plan(planner: &Planner, mut params: UninstallParams) -> Result<Plan, PlanError> {
+    super::token(planner, &mut params.token)?;
+    let record = membership::record(planner, &params.cluster).await?;
+    let (mut sites, mut elsewhere) = (Vec::new(), Vec::new());
+    for member in &record.members {
+        match planner.host_of(member).await? {
+            Some(host) => sites.push((member.clone(), host)),
+            None => elsewhere.push(member.name.clone()),
         }
-        let target = ClusterTarget::from(&record);
-        let sites = join_all(sites.into_iter().map(async |(member, host)| {
-            let reached = planner.connect(&host.id, &host.name).await.map(drop).map_err(|e| e.to_string());
-            let reached = reached.and_then(|()| member.can_rest());
-            let list = timeout(ANSWER, listed(planner, &target, &member)).await.ok().flatten();
-            Site { member, host, reached, list }
-        }));
-        self.compose(&record, &params, &sites.await, &elsewhere)
     }
+    let target = ClusterTarget::from(&record);
+    let sites = join_all(sites.into_iter().map(async |(member, host)| {
+        let reached = planner.connect(&host.id, &host.name).await.map(drop).map_err(|e| e.to_string());
+        let reached = reached.and_then(|()| member.can_rest());
+        let list = timeout(ANSWER, listed(planner, &target, &member)).await.ok().flatten();
+        Site { member, host, reached, list }
+    }));
+    compose(&record, &params, &sites.await, &elsewhere)
 }
 
-impl UninstallCluster {
-    /// `elsewhere`: names of members on hosts that the console does not know.
-    fn compose(
-        &self,
-        record: &ClusterRecord,
-        params: &UninstallParams,
-        sites: &[Site],
-        elsewhere: &[String],
-    ) -> Result<Plan, PlanError> {
-        let cluster = Place::Cluster { name: record.name.clone() };
-        let own = sites.iter().filter(|site| site.reached.is_ok() && taken_by(record, site, sites).is_none());
-        let lanes = own.map(|site| rest_lane(site, &params.token)).collect();
-        let seen = sites.iter().map(|site| contact(record, site, sites));
-        let note = Part {
-            actions: vec![Effect::ForgetCluster { name: record.name.clone() }.into()],
-            undo: vec![Effect::RegisterCluster(again(record)).into()],
-        };
-        Ok(Plan {
-            kind: self.name().into(),
-            kind_version: self.version(),
+/// `elsewhere`: names of members on hosts that the console does not know.
+fn compose(
+    record: &ClusterRecord,
+    params: &UninstallParams,
+    sites: &[Site],
+    elsewhere: &[String],
+) -> Result<Plan, PlanError> {
+    let cluster = Place::Cluster { name: record.name.clone() };
+    let own = sites.iter().filter(|site| site.reached.is_ok() && taken_by(record, site, sites).is_none());
+    let lanes = own.map(|site| rest_lane(site, &params.token)).collect();
+    let seen = sites.iter().map(|site| contact(record, site, sites));
+    let note = Part {
+        actions: vec![Effect::ForgetCluster { name: record.name.clone() }.into()],
+        undo: vec![Effect::RegisterCluster(again(record)).into()],
+    };
+    Ok(Plan {
+            kind: KIND.name().into(),
+            kind_version: KIND.traits().version,
             title: format!("Uninstall {}", record.name),
             params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
             cluster: Some(record.id.clone()),
@@ -122,11 +95,10 @@ impl UninstallCluster {
             ],
             point_of_no_return: None,
             expected_seconds: 5,
-            class: self.class(),
+            class: KIND.traits().class,
             confirm: Some(record.name.clone()),
             logins: sites.iter().map(|site| login(&site.host)).collect(),
         })
-    }
 }
 
 /// Who is in the cluster of the etcd on a member's host, in its own opinion.
@@ -227,7 +199,7 @@ pub(crate) mod tests {
             .map(|((n, member), list)| Site { member: member.clone(), host: host(n), reached: away(n), list })
             .collect();
         let params = UninstallParams { cluster: record.id.clone(), token: "20261125-ab12cd34".into() };
-        UninstallCluster.compose(&record, &params, &sites, &[]).expect("a plan")
+        compose(&record, &params, &sites, &[]).expect("a plan")
     }
 
     #[test]

@@ -26,38 +26,17 @@ use quorate_domain::{
 use serde_json::Value;
 use ways::Ways;
 
-/// The kind `update_member_urls`.
-pub struct UpdateMemberUrls;
+const KIND: OperationKind = OperationKind::UpdateMemberUrls;
 
-#[async_trait]
-impl Kind for UpdateMemberUrls {
-    fn name(&self) -> &'static str {
-        "update_member_urls"
-    }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn class(&self) -> OperationClass {
-        OperationClass::Dangerous
-    }
-
-    fn gap(&self, plan: &Plan) -> Gap {
-        gap_of_restarts(plan)
-    }
-
-    async fn plan(&self, planner: &Planner, params: Value) -> Result<Plan, PlanError> {
-        let mut params: UpdateUrlsParams = params_of(params)?;
-        let scene = Scene::look(planner, &params.cluster).await?;
-        super::token(planner, &mut params.token)?;
-        complete(&scene, &mut params)?;
-        let ways = match scene.seat("member", params.member)? {
-            Some(seat) => Ways::look(planner, &scene, seat, &params).await,
-            None => Ways::default(),
-        };
-        self.compose(&scene, &params, ways)
-    }
+pub(super) async fn plan(planner: &Planner, mut params: UpdateUrlsParams) -> Result<Plan, PlanError> {
+    let scene = Scene::look(planner, &params.cluster).await?;
+    super::token(planner, &mut params.token)?;
+    complete(&scene, &mut params)?;
+    let ways = match scene.seat("member", params.member)? {
+        Some(seat) => Ways::look(planner, &scene, seat, &params).await,
+        None => Ways::default(),
+    };
+    self.compose(&scene, &params, ways)
 }
 
 /// Fills in the URLs that stay, and judges the others.
@@ -73,48 +52,46 @@ fn complete(scene: &Scene, params: &mut UpdateUrlsParams) -> Result<(), PlanErro
     if errors.is_empty() { Ok(()) } else { Err(PlanError::Invalid(errors)) }
 }
 
-impl UpdateMemberUrls {
-    fn compose(&self, scene: &Scene, params: &UpdateUrlsParams, ways: Ways) -> Result<Plan, PlanError> {
-        let Some(seat) = scene.seat("member", params.member)? else {
-            return super::done(self, scene, "Change addresses of a member".into(), params);
-        };
-        let name = seat.name();
-        let mut plan = super::done(self, scene, format!("{}: change addresses of {name}", scene.record.name), params)?;
-        let moving = Moving::of(scene, seat, params);
-        if !moving.peer() && !moving.client() {
-            let answer = "it has these addresses already";
-            plan.checks.push(Check::new("urls", name, Verdict::Fail, answer, "There is nothing to do"));
-            return Ok(plan);
-        }
-        plan.checks.push(membership::restart_ruling(scene, seat));
-        plan.checks.extend(moving.checks(scene));
-        plan.checks.extend(ways.checks);
-        match moving.steps(scene) {
-            Ok(steps) => plan.steps = steps,
-            Err(why) => {
-                let advice = "Addresses stand in its etcd.conf, so they cannot be changed without it: mend this first";
-                plan.checks.push(Check::new("etcd_conf", &name, Verdict::Fail, why, advice));
-            }
-        }
-        plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
-        if moving.peer() {
-            let wanted = moving.initial_cluster(scene);
-            let (others, checks, hosts) = membership::update_others(scene, &[seat.listed.id], &wanted, &params.token);
-            plan.checks.extend(checks);
-            plan.steps.extend(others);
-            plan.hosts.extend(hosts);
-        }
-        let (down, learners) = (moving.down_after(scene), scene.learners());
-        plan.steps.push(membership::verify_step(&moving.after, &down, &learners, &params.token));
-        if moving.client() && membership::votes(seat) {
-            let endpoints = membership::endpoints(scene, &[seat.listed.id], std::slice::from_ref(&params.client_url));
-            plan.warnings.push(format!("From then on clients use: {endpoints}"));
-        }
-        plan.warnings.extend(ways.clients);
-        plan.confirm = moving.outage.then(|| scene.record.name.clone());
-        plan.expected_seconds = 8;
-        Ok(plan)
+fn compose(scene: &Scene, params: &UpdateUrlsParams, ways: Ways) -> Result<Plan, PlanError> {
+    let Some(seat) = scene.seat("member", params.member)? else {
+        return super::done(self, scene, "Change addresses of a member".into(), params);
+    };
+    let name = seat.name();
+    let mut plan = super::done(self, scene, format!("{}: change addresses of {name}", scene.record.name), params)?;
+    let moving = Moving::of(scene, seat, params);
+    if !moving.peer() && !moving.client() {
+        let answer = "it has these addresses already";
+        plan.checks.push(Check::new("urls", name, Verdict::Fail, answer, "There is nothing to do"));
+        return Ok(plan);
     }
+    plan.checks.push(membership::restart_ruling(scene, seat));
+    plan.checks.extend(moving.checks(scene));
+    plan.checks.extend(ways.checks);
+    match moving.steps(scene) {
+        Ok(steps) => plan.steps = steps,
+        Err(why) => {
+            let advice = "Addresses stand in its etcd.conf, so they cannot be changed without it: mend this first";
+            plan.checks.push(Check::new("etcd_conf", &name, Verdict::Fail, why, advice));
+        }
+    }
+    plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
+    if moving.peer() {
+        let wanted = moving.initial_cluster(scene);
+        let (others, checks, hosts) = membership::update_others(scene, &[seat.listed.id], &wanted, &params.token);
+        plan.checks.extend(checks);
+        plan.steps.extend(others);
+        plan.hosts.extend(hosts);
+    }
+    let (down, learners) = (moving.down_after(scene), scene.learners());
+    plan.steps.push(membership::verify_step(&moving.after, &down, &learners, &params.token));
+    if moving.client() && membership::votes(seat) {
+        let endpoints = membership::endpoints(scene, &[seat.listed.id], std::slice::from_ref(&params.client_url));
+        plan.warnings.push(format!("From then on clients use: {endpoints}"));
+    }
+    plan.warnings.extend(ways.clients);
+    plan.confirm = moving.outage.then(|| scene.record.name.clone());
+    plan.expected_seconds = 8;
+    Ok(plan)
 }
 
 /// One member on its way from its URLs to others.

@@ -17,6 +17,7 @@ use quorate_domain::{
     cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole},
     host::HostSummary,
     names::split_url,
+    operation::OperationKind,
     plan::{Check, Verdict},
     quorum::{Change, Roster, Standing},
     version::Version,
@@ -270,10 +271,10 @@ impl Scene {
     }
 
     /// A plan about this cluster with no steps yet.
-    pub fn plan(&self, kind: &dyn crate::kinds::Kind, title: String, params: Value) -> Plan {
+    pub fn plan(&self, kind: OperationKind, title: String, params: Value) -> Plan {
         Plan {
             kind: kind.name().into(),
-            kind_version: kind.version(),
+            kind_version: kind.traits().version,
             title,
             params,
             cluster: Some(self.record.id.clone()),
@@ -284,7 +285,7 @@ impl Scene {
             warnings: Vec::new(),
             point_of_no_return: None,
             expected_seconds: 5,
-            class: kind.class(),
+            class: kind.traits().class,
             confirm: None,
             logins: self.logins(),
         }

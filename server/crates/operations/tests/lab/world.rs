@@ -381,7 +381,11 @@ impl World {
     pub async fn start(&self, kind: &'static str, params: Value) -> OperationId {
         let cluster = ClusterId::from_random([9; 10]);
         self.on_console(async move |engine, store| {
-            let plan = engine.plan(kind, params).await.unwrap_or_else(|error| panic!("{error:?}"));
+            let kind = quorate_domain::operation::OperationKind::parse(kind).expect("a kind");
+            let plan = engine
+                .plan(kind.params(&params).expect("valid parameters"))
+                .await
+                .unwrap_or_else(|error| panic!("{error:?}"));
             assert!(plan.startable(), "{:?}", plan.checks);
             let row = engine.row(&plan, "tester", plan.cluster.clone().unwrap_or(cluster)).expect("a row");
             let mut tx = store.begin().await.expect("begins");

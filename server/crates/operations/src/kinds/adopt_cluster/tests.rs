@@ -66,7 +66,7 @@ fn params() -> AdoptParams {
 }
 
 fn plan(found: &Found) -> Plan {
-    AdoptCluster.compose(&params(), found).expect("a plan")
+    compose(&params(), found).expect("a plan")
 }
 
 /// Three members, of which the host of one is not registered.
@@ -151,10 +151,10 @@ fn two_members_on_one_host_are_refused_before_anything_starts() {
 fn the_secret_is_an_id_and_an_old_version_is_watched() {
     let access = Some(SecretId::from_random([4; 10]));
     let with = AdoptParams { access: access.clone(), endpoint: "https://10.77.0.11:2379".into(), ..params() };
-    let plan = AdoptCluster.compose(&with, &Found { status: status("3.4.23"), ..found() }).expect("a plan");
+    let plan = compose(&with, &Found { status: status("3.4.23"), ..found() }).expect("a plan");
     let new = registered(&plan);
     assert_eq!((new.access, new.scheme), (access, Scheme::Https));
     assert_eq!(verdict(&plan, "version", ""), Some(Verdict::Warn));
-    let unknown = AdoptCluster.compose(&params(), &Found { status: status("four"), ..found() });
+    let unknown = compose(&params(), &Found { status: status("four"), ..found() });
     assert!(matches!(unknown, Err(PlanError::Invalid(_))));
 }

@@ -95,7 +95,7 @@ fn plan_of(record: &ClusterRecord, left: &Left, asked: Asked) -> Plan {
         bump: Bump::Revisions { number: Wide(1_000_000) },
         token: "20261125-ab12cd34".into(),
     };
-    RescueCluster.compose(record, &params, &way, left, &Chosen { snapshot, release }).expect("a plan")
+    compose(record, &params, &way, left, &Chosen { snapshot, release }).expect("a plan")
 }
 
 fn gone(from: u8, to: u8) -> Vec<HostId> {

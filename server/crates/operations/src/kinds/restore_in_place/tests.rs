@@ -41,7 +41,7 @@ fn plan_with(change: impl FnOnce(&mut Vec<Site>, &mut Live, &mut Snapshot)) -> P
         bump: Bump::Revisions { number: Wide(1_000_000) },
         token: "20261125-ab12cd34".into(),
     };
-    RestoreInPlace.compose(&record, &params, &snapshot, &live, &sites, &[]).expect("a plan")
+    compose(&record, &params, &snapshot, &live, &sites, &[]).expect("a plan")
 }
 
 /// Three members that answer.

@@ -33,7 +33,7 @@ fn plan_of(scene: Scene, n: u8, peer: u16, client: u16) -> Result<Plan, PlanErro
         token: "20261125-ab12cd34".into(),
     };
     complete(&scene, &mut params)?;
-    UpdateMemberUrls.compose(&scene, &params, Ways::default())
+    compose(&scene, &params, Ways::default())
 }
 
 /// The second of three gets both ports anew.

@@ -1,0 +1,57 @@
+//! Where the UI starts each kind of operation.
+
+use crate::routes;
+use quorate_domain::{Action, ClusterId, keys::Key, operation::OperationKind, plan::OperationClass};
+
+/// How a kind gets its parameters.
+pub(crate) enum Start {
+    /// From the path of the shared review page, which has this button.
+    Review(&'static str),
+    /// From a form for one member, below this path segment of the cluster.
+    MemberForm(&'static str),
+    /// From a form for the whole cluster.
+    ClusterForm(fn(&ClusterId) -> String),
+    /// From a page that is not reached through a cluster alone.
+    Elsewhere,
+}
+
+/// How `kind` starts, and its name in the command palette if it is listed there.
+pub(crate) fn start(kind: OperationKind) -> (Start, Option<&'static str>) {
+    use OperationKind as K;
+    match kind {
+        K::AddMember => (Start::ClusterForm(routes::add_member), Some("add members")),
+        K::EditSettings => (Start::ClusterForm(routes::cluster_settings), Some("change settings")),
+        K::ImportKeys => {
+            (Start::ClusterForm(|id| routes::many_keys(id, routes::Many::Import, &Key::default())), Some("import keys"))
+        }
+        K::RescueCluster => (Start::ClusterForm(routes::rescue), None),
+        K::ShrinkCluster => (Start::ClusterForm(routes::shrink), Some("shrink")),
+        K::ReplaceMember => (Start::MemberForm("replace"), None),
+        K::UpdateMemberUrls => (Start::MemberForm("addresses"), None),
+        K::FinishRemoval => (Start::Review("Finish"), None),
+        K::MoveLeader => (Start::Review("Move"), None),
+        K::PromoteMember => (Start::Review("Promote"), None),
+        K::RemoveMember => (Start::Review("Remove"), None),
+        K::RepairDrift => (Start::Review("Repair"), None),
+        K::ReturnFromRestore => (Start::Review("Bring back"), None),
+        K::RollingRestart => (Start::Review("Restart"), Some("rolling restart")),
+        K::UninstallCluster => (Start::Review("Uninstall"), None),
+        K::AdoptCluster
+        | K::CopyKeys
+        | K::DeleteKeys
+        | K::InstallCluster
+        | K::RestoreInPlace
+        | K::RestoreNew
+        | K::RotateSshKey => (Start::Elsewhere, None),
+    }
+}
+
+/// The permission for which the UI offers `kind`.
+pub(crate) fn permission(kind: OperationKind) -> Action {
+    let traits = kind.traits();
+    match traits.class {
+        _ if traits.changes_keys => Action::WriteKeys,
+        OperationClass::Guarded => Action::RunGuarded,
+        OperationClass::Dangerous => Action::RunDangerous,
+    }
+}
