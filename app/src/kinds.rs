@@ -1,7 +1,7 @@
 //! Where the UI starts each kind of operation.
 
 use crate::routes;
-use quorate_domain::{Action, ClusterId, keys::Key, operation::OperationKind, plan::OperationClass};
+use quorate_domain::{Action, ClusterId, keys::Key, operation::OperationKind};
 
 /// How a kind gets its parameters.
 pub(crate) enum Start {
@@ -49,9 +49,5 @@ pub(crate) fn start(kind: OperationKind) -> (Start, Option<&'static str>) {
 /// The permission for which the UI offers `kind`.
 pub(crate) fn permission(kind: OperationKind) -> Action {
     let traits = kind.traits();
-    match traits.class {
-        _ if traits.changes_keys => Action::WriteKeys,
-        OperationClass::Guarded => Action::RunGuarded,
-        OperationClass::Dangerous => Action::RunDangerous,
-    }
+    if traits.changes_keys { Action::WriteKeys } else { traits.class.action() }
 }

@@ -18,6 +18,7 @@ use axum::{
 };
 use http::{Method, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_domain::{Problem, ProblemKind, keys::FILE_MAX};
 use std::time::Duration;
 
@@ -185,8 +186,8 @@ async fn way_in(state: &AppState, known: bool, step: Option<&str>, uri: &http::U
 }
 
 pub(crate) fn percent_encoded(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte);
-    text.bytes().map(|b| if plain(b) { char::from(b).to_string() } else { format!("%{b:02X}") }).collect()
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// Paths only: a query can hold what a person typed.

@@ -114,7 +114,7 @@ pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new: impl IntoIterator<Item
 
 /// How far a step is, from what it said last.
 pub(crate) fn counted(lines: &[OutputLine]) -> Option<Counted> {
-    lines.iter().rev().take(LATELY).find_map(|line| Counted::read(&line.text))
+    lines.iter().rev().take(LATELY).find_map(|line| line.progress.clone())
 }
 
 /// When `step` last began and, unless it goes on, ended. This tab may have missed entries while it opened; steps run one after
@@ -323,7 +323,14 @@ mod tests {
 
     #[test]
     fn replayed_output_is_not_doubled_and_old_output_makes_room() {
-        let line = |seq| OutputLine { seq, at: Timestamp(0), step: 0, host: String::new(), text: String::new() };
+        let line = |seq| OutputLine {
+            progress: None,
+            seq,
+            at: Timestamp(0),
+            step: 0,
+            host: String::new(),
+            text: String::new(),
+        };
         let mut lines: Vec<OutputLine> = Vec::new();
         add_lines(&mut lines, (1..=3).map(line));
         add_lines(&mut lines, (2..=4).map(line));
@@ -334,11 +341,24 @@ mod tests {
 
     #[test]
     fn how_far_a_step_is_is_what_it_said_last() {
-        let line =
-            |seq, text: &str| OutputLine { seq, at: Timestamp(0), step: 0, host: String::new(), text: text.into() };
-        let mut lines = vec![line(1, "put: 100 of 900"), line(2, "put: 200 of 900"), line(3, "silence; looking again")];
-        assert_eq!(counted(&lines).map(|c| (c.done, c.of)), Some((200, 900)));
-        lines.extend((4..9).map(|seq| line(seq, "silence; looking again")));
+        let line = |seq, progress| OutputLine {
+            progress,
+            seq,
+            at: Timestamp(0),
+            step: 0,
+            host: String::new(),
+            text: "a: 1 of 2".into(),
+        };
+        let put = |done: u64| {
+            Some(Counted {
+                doing: "put".into(),
+                done: quorate_domain::wide::Wide(done),
+                of: quorate_domain::wide::Wide(900),
+            })
+        };
+        let mut lines = vec![line(1, put(100)), line(2, put(200)), line(3, None)];
+        assert_eq!(counted(&lines), put(200));
+        lines.extend((4..9).map(|seq| line(seq, None)));
         assert_eq!(counted(&lines), None, "that was long ago");
     }
 

@@ -78,7 +78,14 @@ mod tests {
             kind: ClusterEventKind::LeaderChanged,
             text: "lab2 leads".into(),
         };
-        let line = OutputLine { seq: 9, at: Timestamp(5), step: 1, host: "lab1".into(), text: "active".into() };
+        let line = OutputLine {
+            progress: None,
+            seq: 9,
+            at: Timestamp(5),
+            step: 1,
+            host: "lab1".into(),
+            text: "active".into(),
+        };
         let moved = |entry| LiveMessage::Operation {
             summary: sample::operation(1),
             steps: vec![StepState::Done, StepState::Running],

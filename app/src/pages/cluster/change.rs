@@ -11,7 +11,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId, MemberId,
-    cluster::{ClusterView, MemberRole, MemberView},
+    cluster::{CORRUPT, ClusterView, MemberRole, MemberView},
     operation::OperationKind,
     quorum::Change,
 };
@@ -40,7 +40,7 @@ fn offers(view: &ClusterView, member: &MemberView) -> Vec<Offer> {
     let dangerous = Action::RunDangerous;
     let mut offers = Vec::new();
     let healthy = roster.members.iter().any(|m| m.id == member.id && m.healthy);
-    let corrupt = view.alarms.iter().any(|alarm| *alarm == format!("CORRUPT on {}", member.name));
+    let corrupt = member.has_alarm(CORRUPT);
     if member.role == MemberRole::Learner {
         offers.push(offer(OperationKind::PromoteMember, "Promote", Change::Promote(member.id), Action::RunGuarded));
     } else if !healthy || corrupt {
@@ -151,7 +151,11 @@ mod tests {
     #[test]
     fn a_member_whose_data_is_corrupt_may_be_replaced_alive() {
         let mut view = sample::view("demo", 3, 3);
-        view.alarms = vec![format!("CORRUPT on {}", view.members[2].name)];
+        let alarm = format!("memberID:{} alarm:CORRUPT", view.members[2].id.0);
+        view.members
+            .iter_mut()
+            .flat_map(|member| &mut member.status)
+            .for_each(|status| status.errors.push(alarm.clone()));
         assert_eq!(
             (kinds(&view, 2)[0], kinds(&view, 1)[0]),
             ((OperationKind::ReplaceMember, true), (OperationKind::MoveLeader, true))

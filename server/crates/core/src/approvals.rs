@@ -19,7 +19,7 @@ use crate::{
     console::Console,
     error::{CoreError, chain},
     operations::{By, Go, veil},
-    permit::{Permit, RunPermit, act, run_action},
+    permit::{Permit, RunPermit, act},
 };
 use persons::Standing;
 use quorate_domain::{
@@ -96,7 +96,7 @@ impl Console {
             return Err(CoreError::conflict("This request is about the rule itself; there is no plan"));
         }
         let plan = self.make_plan(permit, &row.request.kind, read(&row.params)?).await?;
-        Ok(ApprovalCheck { same: plan.digest() == row.request.digest, plan: self.plan_view(&plan).await? })
+        Ok(ApprovalCheck { same: is_reviewed(&plan, &row)?, plan: self.plan_view(&plan).await? })
     }
 
     /// Approves a request, and starts what it asks for if its plan is still the one that was reviewed; otherwise starts nothing and
@@ -124,7 +124,7 @@ impl Console {
             return Ok(ApprovalOutcome::SwitchedOff);
         }
         let plan = self.plan_for_both(&asker.actor, permit, &row).await?;
-        let ready = self.ready_to_start(&plan, &request.digest, &request.user).await;
+        let ready = self.ready_to_start(&plan, is_reviewed(&plan, &row)?, &request.user).await;
         if !matches!(ready, Ok(Some(_))) {
             // What another approver started meanwhile is in its way: that is the news then.
             still_open(&self.approval_row(actor, id).await?.request)?;
@@ -263,7 +263,7 @@ impl Console {
 
 /// What `actor` may do with a request now; `second` says whether as a second person.
 fn decisions(actor: &Actor, request: &ApprovalRequest, second: bool) -> Vec<Decision> {
-    let may = actor.rights.allows(run_action(request.class), &Scope::Cluster(request.cluster.clone()));
+    let may = actor.rights.allows(request.class.action(), &Scope::Cluster(request.cluster.clone()));
     match request.state {
         ApprovalState::Open if !may => Vec::new(),
         ApprovalState::Open if request.user == actor.user => vec![Decision::Withdraw],
@@ -293,6 +293,12 @@ async fn decided_meanwhile(tx: &mut Tx, id: &ApprovalId) -> Result<CoreError, Co
     // Open still: its time is over.
     let now = if row.request.state == ApprovalState::Open { expired } else { row.request };
     Ok(still_open(&now).err().unwrap_or_else(|| CoreError::conflict("This was decided already")))
+}
+
+/// Whether `plan` is still the plan that the request shows.
+fn is_reviewed(plan: &Plan, row: &ApprovalRow) -> Result<bool, CoreError> {
+    let view: PlanView = read(&row.view)?;
+    Ok(plan.matches_review(&row.request.digest, &view.steps))
 }
 
 fn read<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, CoreError> {

@@ -7,7 +7,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord},
+    cluster::ClusterRecord,
     host::HostSummary,
     host_task::HostTask,
     keys::{Key, KeyFile},
@@ -19,7 +19,7 @@ use quorate_domain::{
 use quorate_etcd::{Access, content};
 use quorate_operations::{
     EngineEvents, Inventory,
-    effect::{ClusterTarget, HostPart, NewCluster, SshKeyWork},
+    effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork},
 };
 use quorate_remote::Target;
 use quorate_store::{KeptKeyFile, SnapshotFilter, StoreError};
@@ -37,17 +37,6 @@ pub(crate) struct ConsoleInventory(Console);
 impl ConsoleInventory {
     pub(crate) fn new(console: Console) -> Self {
         Self(console)
-    }
-}
-
-impl ConsoleInventory {
-    /// Shows what was changed in the record of a cluster.
-    async fn recorded(&self, id: &ClusterId) -> Result<(), String> {
-        let record = self.0.0.store.cluster(id).await.map_err(words)?;
-        let record = record.ok_or("the cluster is not under management any more")?;
-        self.0.runtime().map_err(words)?.live.set_record(record.clone());
-        self.0.look_at_units_soon(&record);
-        Ok(())
     }
 }
 
@@ -111,15 +100,30 @@ impl Inventory for ConsoleInventory {
         self.0.0.store.cluster(id).await
     }
 
-    async fn record_members(&self, id: &ClusterId, members: &[ClusterMemberRecord]) -> Result<(), String> {
-        let before = self.0.0.store.cluster(id).await.map_err(words)?;
-        if before.is_some_and(|record| record.members == members) {
-            return Ok(());
+    async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
+        let ClusterUpdate { members, quota, token } = update;
+        let (store, runtime) = (&self.0.0.store, self.0.runtime().map_err(words)?);
+        let current = async || {
+            store.cluster(id).await.map_err(words)?.ok_or_else(|| format!("Cluster {id} is not in the inventory"))
+        };
+        let before = current().await?;
+        let mut tx = store.begin().await.map_err(words)?;
+        if let Some(members) = members.as_ref().filter(|members| **members != before.members) {
+            tx.set_cluster_members(id, members).await.map_err(words)?;
         }
-        let mut tx = self.0.0.store.begin().await.map_err(words)?;
-        tx.set_cluster_members(id, members).await.map_err(words)?;
+        if let Some(quota) = quota {
+            tx.set_cluster_quota(id, *quota).await.map_err(words)?;
+        }
+        if let Some(token) = token {
+            tx.set_cluster_token(id, token).await.map_err(words)?;
+            // A new token means restored data, which the key index would notice only at its next reconnection.
+            runtime.keys.forget(id);
+        }
         tx.commit().await.map_err(words)?;
-        self.recorded(id).await
+        let record = current().await?;
+        self.0.look_at_units_soon(&record);
+        runtime.live.set_record(record);
+        Ok(())
     }
 
     async fn refresh_status(&self, id: &ClusterId) {
@@ -129,22 +133,6 @@ impl Inventory for ConsoleInventory {
         if let Some(revision) = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision)) {
             self.0.await_index(id, revision).await;
         }
-    }
-
-    async fn record_quota(&self, id: &ClusterId, quota: Wide) -> Result<(), String> {
-        let mut tx = self.0.0.store.begin().await.map_err(words)?;
-        tx.set_cluster_quota(id, quota).await.map_err(words)?;
-        tx.commit().await.map_err(words)?;
-        self.recorded(id).await
-    }
-
-    async fn record_token(&self, id: &ClusterId, token: &str) -> Result<(), String> {
-        let mut tx = self.0.0.store.begin().await.map_err(words)?;
-        tx.set_cluster_token(id, token).await.map_err(words)?;
-        tx.commit().await.map_err(words)?;
-        // A new token means restored data, which the key index would notice only at its next reconnection.
-        self.0.runtime().map_err(words)?.keys.forget(id);
-        self.recorded(id).await
     }
 
     async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError> {

@@ -125,14 +125,6 @@ impl<A: Act> Permit<A> {
     }
 }
 
-/// What one has to be allowed to do to run operations of a class.
-pub(crate) fn run_action(class: OperationClass) -> Action {
-    match class {
-        OperationClass::Guarded => Action::RunGuarded,
-        OperationClass::Dangerous => Action::RunDangerous,
-    }
-}
-
 /// What an action is about whose object belongs to `cluster`, or to none.
 pub(crate) fn scope_of(cluster: Option<&ClusterId>) -> Scope {
     cluster.map_or(Scope::Global, |cluster| Scope::Cluster(cluster.clone()))
@@ -161,7 +153,7 @@ impl RunPermit {
     /// # Errors
     /// `Forbidden`; `NotFound` for a cluster that the holder does not see.
     pub(crate) fn reaches(&self, scope: &Scope) -> Result<(), CoreError> {
-        let (actor, action) = (self.actor(), run_action(self.class()));
+        let (actor, action) = (self.actor(), self.class().action());
         let Some(why) = refusal(actor, action, scope) else { return Ok(()) };
         Err(hidden(actor, action, scope).unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, why).into()))
     }
@@ -169,7 +161,7 @@ impl RunPermit {
     /// The permit that `actor` would get now, who is not the one who asks: where there is none, nobody tried anything and there is
     /// no row.
     pub(crate) fn of_another(actor: &Actor, class: OperationClass, scope: Scope) -> Option<Self> {
-        let action = run_action(class);
+        let action = class.action();
         if refusal(actor, action, &scope).is_some() {
             return None;
         }

@@ -2,9 +2,11 @@
 //! carries the moment it was taken, and names every member that is configured, silent ones too.
 //! Gathering it lives in `core::live`; only rules that need no IO are here.
 
+mod alarm;
 mod health;
 mod layout;
 
+pub use alarm::{Alarm, CORRUPT, NOSPACE, alarms};
 pub use health::{Health, HealthLevel, HealthReason};
 pub use layout::{GUIDES_UNIT, Layout};
 
@@ -62,11 +64,6 @@ pub enum MemberRole {
     /// Receives the log, does not vote.
     Learner,
 }
-
-/// etcd's alarm for a database that has reached its quota.
-pub const NOSPACE: &str = "NOSPACE";
-/// etcd's alarm for members whose data differs.
-pub const CORRUPT: &str = "CORRUPT";
 
 /// The reason of a member that was not asked yet, since the console looks.
 pub const NOT_ASKED: &str = "no answer yet";
@@ -179,6 +176,12 @@ pub struct MemberView {
 }
 
 impl MemberView {
+    /// Whether its last status reported this alarm for the member itself.
+    pub fn has_alarm(&self, name: &str) -> bool {
+        let reported = self.status.iter().flat_map(|status| alarms(&status.errors));
+        reported.into_iter().any(|alarm| alarm.member == self.id && alarm.name == name)
+    }
+
     /// Whether it was asked and did not answer.
     pub fn silent(&self) -> bool {
         matches!(&self.reachability, Reachability::Unreachable { reason, .. } if reason != NOT_ASKED)

@@ -323,4 +323,7 @@ pub struct OutputLine {
     pub host: String,
     /// The text, redacted, at most 4 KiB.
     pub text: String,
+    /// The progress that this line reports, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Counted>,
 }

@@ -243,6 +243,16 @@ pub struct PlanView {
     pub second_person: bool,
 }
 
+impl OperationClass {
+    /// The permission that planning and starting need.
+    pub fn action(self) -> crate::Action {
+        match self {
+            Self::Guarded => crate::Action::RunGuarded,
+            Self::Dangerous => crate::Action::RunDangerous,
+        }
+    }
+}
+
 impl PlanView {
     /// Whether it may be started as far as checks go.
     pub fn startable(&self) -> bool {

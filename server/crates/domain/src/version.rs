@@ -16,6 +16,16 @@ pub struct Version {
 }
 
 impl Version {
+    /// The oldest release whose members the console changes.
+    pub const OLDEST_MANAGED: Self = Self::new(3, 5, 0);
+    /// The first release whose etcdutl can bump the revision.
+    pub const FIRST_WITH_BUMP: Self = Self::new(3, 5, 10);
+
+    /// Whether it omits a learner's promotion from the v3 store, which 3.6 reads (etcd CHANGELOG-3.5).
+    pub fn forgets_promotions(self) -> bool {
+        (Self::new(3, 5, 1)..Self::new(3, 5, 20)).contains(&self)
+    }
+
     /// The version of these numbers.
     pub const fn new(major: u16, minor: u16, patch: u16) -> Self {
         Self { major, minor, patch }

@@ -100,6 +100,11 @@ impl EtcdError {
         self.is_denied() || words.iter().any(|words| self.is_refusal(words))
     }
 
+    /// Whether etcd rejected the user name or password.
+    pub fn is_wrong_password(&self) -> bool {
+        self.is_refusal("authentication failed")
+    }
+
     /// Whether a learner was asked for what only voters do. It tells its status and what it has itself, and logs nobody in.
     pub fn is_for_voters(&self) -> bool {
         self.is_refusal("rpc not supported for learner")

@@ -39,5 +39,6 @@ pub use leases::LeaseReply;
 pub use log_line::LogLine;
 pub use members::{Consistency, ListedMember, MemberList, bootstrap_member_id};
 pub use permissions::Granted;
+pub use quorate_domain::cluster::{Alarm, alarms};
 pub use snapshot::{SnapshotChunk, SnapshotStream};
-pub use status::{Alarm, StatusReply, alarms};
+pub use status::StatusReply;

@@ -1,8 +1,11 @@
 //! Compaction, defragmentation and alarms.
 
-use crate::{client::MemberClient, error::EtcdError, status::Alarm};
+use crate::{client::MemberClient, error::EtcdError};
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions};
-use quorate_domain::{cluster::CORRUPT, wide::Wide};
+use quorate_domain::{
+    cluster::{Alarm, CORRUPT},
+    wide::Wide,
+};
 use std::time::Duration;
 
 impl MemberClient {

@@ -1,11 +1,11 @@
 //! What the engine is given by `core`: hosts to reach, somebody to tell, a place to put a new cluster. Invariant: the
 //! engine never reads users, sessions or secrets by itself.
 
-use crate::effect::{ClusterTarget, HostPart, NewCluster, SshKeyWork};
+use crate::effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork};
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord},
+    cluster::ClusterRecord,
     host::HostSummary,
     host_task::HostTask,
     keys::Key,
@@ -85,26 +85,14 @@ pub trait Inventory: Send + Sync {
     /// The store failed.
     async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError>;
 
-    /// Replaces where the members of a cluster are expected; a second call with the same changes nothing.
+    /// Changes the record of a cluster. Repeating it changes nothing.
     ///
     /// # Errors
-    /// In words.
-    async fn record_members(&self, id: &ClusterId, members: &[ClusterMemberRecord]) -> Result<(), String>;
+    /// The cluster is unknown, or the store failed.
+    async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String>;
 
     /// Returns when the status that the console shows for a cluster reflects all changes so far.
     async fn refresh_status(&self, _id: &ClusterId) {}
-
-    /// Notes the quota of a cluster.
-    ///
-    /// # Errors
-    /// In words.
-    async fn record_quota(&self, id: &ClusterId, quota: Wide) -> Result<(), String>;
-
-    /// Notes the token of a cluster.
-    ///
-    /// # Errors
-    /// In words.
-    async fn record_token(&self, id: &ClusterId, token: &str) -> Result<(), String>;
 
     /// A snapshot as the console knows it.
     ///

@@ -1,12 +1,14 @@
 //! Effects and conditions as data. Invariant: serialisable, complete and free of secrets, so that a plan stored in the
 //! database can be resumed by another process, shown and printed; running them lives in `executor`.
 
+mod cluster_update;
 mod host_task;
 mod keys;
 mod member;
 mod snapshot;
 mod ssh_key;
 
+pub use cluster_update::ClusterUpdate;
 pub use host_task::HostPart;
 pub(crate) use keys::below;
 pub use keys::{FileOf, KeysCall};
@@ -274,21 +276,9 @@ pub enum Effect {
     Snapshot(SnapshotWork),
     /// The console's own SSH key is changed for another.
     SshKey(SshKeyWork),
-    /// The console notes where the cluster's members are expected.
-    RecordMembers {
-        /// All of them, in their order.
-        members: Vec<ClusterMemberRecord>,
-    },
-    /// The console notes the quota that the members have.
-    RecordQuota {
-        /// In bytes.
-        quota: Wide,
-    },
-    /// The console notes the cluster's token.
-    RecordToken {
-        /// `initial-cluster-token`.
-        token: String,
-    },
+    /// Updates the cluster in the console's inventory. Plans stored by release 0.1.0 have one effect for each property.
+    #[serde(alias = "record_members", alias = "record_quota", alias = "record_token")]
+    UpdateCluster(ClusterUpdate),
     /// The console notes what is to be done on a host that is not reached, or may not be soon, and does it once the host is back.
     LeaveHostTask(HostPart),
     /// Nothing is left to be done there. The undo of the other, and its end.

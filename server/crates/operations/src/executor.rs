@@ -10,7 +10,7 @@ use crate::{
     render, shell,
 };
 use futures::future::BoxFuture;
-use quorate_domain::{ClusterId, OperationId};
+use quorate_domain::{ClusterId, OperationId, operation::Counted};
 use quorate_remote::{Command, Host, PushTo, PutFile, releases};
 use std::{
     sync::Arc,
@@ -26,8 +26,8 @@ mod member_calls;
 mod printed;
 mod snapshot_calls;
 
-/// Takes lines of output as they come.
-pub type OutputSink = Arc<dyn Fn(&str, String) + Send + Sync>;
+/// Takes lines of output as they come: host name, text, and the progress that the line reports.
+pub type OutputSink = Arc<dyn Fn(&str, String, Option<Counted>) + Send + Sync>;
 /// Answers whether somebody asked to cancel. What takes long and can stop halfway asks between its parts.
 pub type CancelAsk = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
@@ -178,7 +178,11 @@ impl Executor {
     }
 
     fn say(&self, place: &Place, line: String) {
-        (self.task.output)(&render::output_host(place), line);
+        (self.task.output)(&render::output_host(place), line, None);
+    }
+
+    fn report_progress(&self, place: &Place, progress: Counted) {
+        (self.task.output)(&render::output_host(place), progress.to_string(), Some(progress));
     }
 
     async fn effect(&self, place: &Place, effect: &Effect, number: usize) -> Result<(), OperationError> {
@@ -233,9 +237,7 @@ impl Executor {
             }
             Effect::RegisterCluster(_)
             | Effect::ForgetCluster { .. }
-            | Effect::RecordMembers { .. }
-            | Effect::RecordQuota { .. }
-            | Effect::RecordToken { .. }
+            | Effect::UpdateCluster(_)
             | Effect::LeaveHostTask(_)
             | Effect::CloseHostTask(_) => self.note(place, effect).await.map_err(OperationError::Verify),
         }
@@ -258,9 +260,7 @@ impl Executor {
                 inventory.forget_cluster(id).await?;
                 self.say(place, format!("{name} is not under management any more"));
             }
-            Effect::RecordMembers { members } => inventory.record_members(id, members).await?,
-            Effect::RecordQuota { quota } => inventory.record_quota(id, *quota).await?,
-            Effect::RecordToken { token } => inventory.record_token(id, token).await?,
+            Effect::UpdateCluster(update) => inventory.update_cluster(id, update).await?,
             Effect::LeaveHostTask(part) => {
                 inventory.leave_host_task(&self.task.operation, id, part).await?;
                 self.say(place, format!("should {} be away, the rest is done once it is back", part.host_name));

@@ -27,7 +27,6 @@ use quorate_domain::{
     cluster::MemberRole,
     plan::{Check, Verdict},
     quorum::Change,
-    version::Version,
 };
 
 /// How far behind the leader a learner may be when it is promoted, in raft entries (our number; etcd only wants nine
@@ -144,10 +143,10 @@ pub(crate) fn votes(seat: &Seat) -> bool {
     seat.standing.role == MemberRole::Voter
 }
 
-/// Promotion before 3.5.20 is not written to the v3 store, which 3.6 reads (etcd CHANGELOG-3.5).
+/// The warning for a promotion that an upgrade to 3.6 would lose.
 pub(crate) fn promotion_mark(scene: &Scene) -> Option<String> {
     let version = scene.version();
-    (version >= Version::new(3, 5, 1) && version < Version::new(3, 5, 20)).then(|| {
+    version.forgets_promotions().then(|| {
         format!("etcd {version} does not write a promotion where 3.6 looks for it: go to 3.5.32 or later before 3.6")
     })
 }

@@ -16,7 +16,9 @@ use quorate_domain::{
     quorum::{Roster, Standing},
     version::Version,
 };
-use quorate_etcd::{Access, Consistency, ListedMember, MemberClient, MemberEndpoint, MemberList, StatusReply, Via};
+use quorate_etcd::{
+    Access, Consistency, EtcdError, ListedMember, MemberClient, MemberEndpoint, MemberList, StatusReply, Via,
+};
 use quorate_store::StoreError;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
@@ -77,6 +79,7 @@ impl Observed {
 struct Answer {
     status: Result<StatusReply, String>,
     list: Result<MemberList, String>,
+    wrong_password: bool,
 }
 
 impl Planner {
@@ -138,6 +141,11 @@ impl Planner {
     /// # Errors
     /// In words: nobody confirms a list (no quorum, or nobody is reached), or the lists differ.
     pub async fn observe(&self, cluster: &ClusterTarget) -> Result<Observed, String> {
+        self.try_observe(cluster).await.map_err(|unconfirmed| unconfirmed.message)
+    }
+
+    /// Like [`Self::observe`], with a typed error.
+    pub(crate) async fn try_observe(&self, cluster: &ClusterTarget) -> Result<Observed, Unconfirmed> {
         let answers = join_all(cluster.members.iter().map(|member| self.ask(cluster, member))).await;
         let list = agreed(cluster, &answers)?;
         let mut known = by_member(cluster, &list, answers);
@@ -158,14 +166,15 @@ impl Planner {
     async fn ask(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Answer {
         let client = match self.client_in_time(cluster, member).await {
             Ok(client) => client,
-            Err(why) => return Answer { status: Err(why.clone()), list: Err(why) },
+            Err(why) => return Answer { wrong_password: false, status: Err(why.clone()), list: Err(why) },
         };
         let (status, list) = tokio::join!(client.status(DEADLINE), client.members(Consistency::Linearizable, DEADLINE));
         let status = match status {
             Err(error) if error.is_for_voters() => Box::pin(self.ask_learner(cluster, member, &client)).await,
             answer => answer.map_err(|e| e.to_string()),
         };
-        Answer { status, list: list.map_err(|e| e.to_string()) }
+        let wrong_password = list.as_ref().is_err_and(EtcdError::is_wrong_password);
+        Answer { wrong_password, status, list: list.map_err(|e| e.to_string()) }
     }
 
     async fn client_in_time(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
@@ -205,17 +214,16 @@ impl Planner {
             (_, None) => "it has not started yet",
             (Reach::Ssh, _) => "the console knows no host for it to go through",
         };
-        Answer { status: Err(why.into()), list: Err(why.into()) }
+        Answer { wrong_password: false, status: Err(why.into()), list: Err(why.into()) }
     }
 }
 
-/// Of lists that differ.
-const DIFFER: &str = "do not agree on who is in the cluster";
-
-/// Whether a majority answers though it is not clear who is in the cluster, going by why: etcd compares a password only once others
-/// confirmed that it knows the newest, and lists differ only where there are some, each of which a majority confirmed.
-pub(crate) fn shows_a_majority(why: &str) -> bool {
-    why.contains("authentication failed") || why.contains(DIFFER)
+/// Why there is no confirmed member list.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Unconfirmed {
+    pub message: String,
+    /// A majority responded nevertheless.
+    pub has_quorum: bool,
 }
 
 /// Whose answers these are. A member says so itself; one that is silent is the one that is expected there by its peer URL. A
@@ -250,19 +258,24 @@ pub(crate) fn stranger(listed: &ListedMember) -> MemberTarget {
 }
 
 /// The list that every member which could confirm one agrees on.
-fn agreed(cluster: &ClusterTarget, answers: &[Answer]) -> Result<MemberList, String> {
+fn agreed(cluster: &ClusterTarget, answers: &[Answer]) -> Result<MemberList, Unconfirmed> {
     let mut lists = cluster.members.iter().zip(answers).filter_map(|(m, a)| Some((m, a.list.as_ref().ok()?)));
     let Some((first, list)) = lists.next() else {
         let why = cluster.members.iter().zip(answers).filter_map(|(m, a)| Some((m, a.list.as_ref().err()?)));
         let why: Vec<String> = why.map(|(m, why)| format!("{}: {why}", m.name)).collect();
-        return Err(format!("No member confirms who is in the cluster, so nothing is changed ({})", why.join("; ")));
+        let message = format!("No member confirms who is in the cluster, so nothing is changed ({})", why.join("; "));
+        // etcd checks a password only after a linearizable read.
+        return Err(Unconfirmed { message, has_quorum: answers.iter().any(|answer| answer.wrong_password) });
     };
     match lists.find(|(_, other)| !list.same_membership(other)) {
         None => Ok(list.clone()),
-        Some((other, _)) => Err(format!(
-            "{} and {} {DIFFER}; wait until they do, and look at their clocks and logs if they do not",
-            first.name, other.name
-        )),
+        Some((other, _)) => Err(Unconfirmed {
+            message: format!(
+                "{} and {} do not agree on who is in the cluster; wait until they do, and look at their clocks and logs if they do not",
+                first.name, other.name
+            ),
+            has_quorum: true,
+        }),
     }
 }
 
@@ -346,6 +359,7 @@ mod tests {
     fn health_is_an_answer_a_confirmed_list_and_the_same_leader() {
         let whole = list(vec![listed(1, false), listed(2, false), listed(3, false), listed(4, true)]);
         let answer = |status, confirms: bool| Answer {
+            wrong_password: false,
             status: Ok(status),
             list: if confirms { Ok(whole.clone()) } else { Err("no answer within 2 s".into()) },
         };
@@ -381,17 +395,20 @@ mod tests {
             access: None,
             members: vec![member(1), member(2)],
         };
-        let with =
-            |list: Result<MemberList, &str>| Answer { status: Err(String::new()), list: list.map_err(str::to_owned) };
+        let with = |list: Result<MemberList, &str>| Answer {
+            wrong_password: false,
+            status: Err(String::new()),
+            list: list.map_err(str::to_owned),
+        };
         let two = list(vec![listed(1, false), listed(2, false)]);
         let differ = [with(Ok(two.clone())), with(Ok(list(vec![listed(1, false)])))];
         let why = agreed(&cluster, &differ).expect_err("differ");
-        assert!(why.contains("m1 and m2 do not agree") && shows_a_majority(&why), "{why}");
+        assert!(why.message.contains("m1 and m2 do not agree") && why.has_quorum, "{why:?}");
         let one = [with(Err("no route to the host")), with(Ok(two.clone()))];
         assert_eq!(agreed(&cluster, &one).as_ref(), Ok(&two));
         let none = [with(Err("a")), with(Err("b"))];
         let why = agreed(&cluster, &none).expect_err("silent");
-        assert!(why.contains("m1: a; m2: b") && !shows_a_majority(&why), "{why}");
+        assert!(why.message.contains("m1: a; m2: b") && !why.has_quorum, "{why:?}");
     }
 
     #[test]
@@ -411,8 +428,8 @@ mod tests {
             members: members.into_iter().cloned().collect(),
         };
         let list = list(vec![listed(1, false), listed(2, false)]);
-        let up = || Answer { status: Ok(status(1, 1, 5, 9)), list: Ok(list.clone()) };
-        let down = || Answer { status: Err("refused".into()), list: Err("refused".into()) };
+        let up = || Answer { wrong_password: false, status: Ok(status(1, 1, 5, 9)), list: Ok(list.clone()) };
+        let down = || Answer { wrong_password: false, status: Err("refused".into()), list: Err("refused".into()) };
         let at = |members: [&MemberTarget; 2], answers: [Answer; 2]| -> Option<(String, bool)> {
             let found = by_member(&cluster(members), &list, answers.into_iter().collect());
             assert!(!found.contains_key(&MemberId(2)));

@@ -1,5 +1,6 @@
-//! A plan: steps of parallel lanes, and the digest that binds a start to what was reviewed. Invariant: the digest
-//! covers kind, parameters, effects, file contents, undo, point of no return and check verdicts, and nothing measured.
+//! A plan: steps of parallel lanes. `digest` binds a start to the plan that was reviewed.
+
+mod digest;
 
 use crate::{
     effect::{Action, Condition, Effect, Place, Run},
@@ -11,7 +12,6 @@ use quorate_domain::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 /// Actions of one step at one place, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,26 +121,6 @@ pub struct Login {
 }
 
 impl Plan {
-    /// SHA-256 in hex over everything that a reviewer decides on.
-    pub fn digest(&self) -> String {
-        // What passes asks nothing of a reviewer: a disk that was measured since, and is fast, moves nothing.
-        let told = self.checks.iter().filter(|c| c.verdict != Verdict::Pass);
-        let verdicts: Vec<(&str, &str, Verdict)> =
-            told.map(|c| (c.name.as_str(), c.subject.as_str(), c.verdict)).collect();
-        let reviewed = serde_json::json!({
-            "kind": self.kind,
-            "kind_version": self.kind_version,
-            "params": self.params,
-            "hosts": self.hosts,
-            "logins": self.logins,
-            "steps": self.steps,
-            "verdicts": verdicts,
-            "point_of_no_return": self.point_of_no_return,
-            "confirm": self.confirm,
-        });
-        hex::encode(Sha256::digest(reviewed.to_string().as_bytes()))
-    }
-
     /// Whether no check forbids the start.
     pub fn startable(&self) -> bool {
         self.checks.iter().all(|c| c.verdict != Verdict::Fail)

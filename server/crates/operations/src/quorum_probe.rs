@@ -3,7 +3,6 @@
 use crate::{
     context::Planner,
     effect::{ClusterTarget, MemberTarget},
-    observe::shows_a_majority,
 };
 use futures::future::join_all;
 use quorate_domain::quorum::quorum;
@@ -57,12 +56,12 @@ impl Planner {
         }
         let responding =
             ClusterTarget { members: responses.into_iter().map(|r| r.member).collect(), ..cluster.clone() };
-        let majority = match self.observe(&responding).await {
+        let majority = match self.try_observe(&responding).await {
             Ok(seen) => {
                 let healthy = seen.roster.members.iter().filter(|member| member.healthy).count();
                 Some(format!("a majority of {} answers: {healthy} of {}", cluster.name, seen.roster.members.len()))
             }
-            Err(why) => shows_a_majority(&why).then(|| format!("a majority answers all the same: {why}")),
+            Err(why) => why.has_quorum.then(|| format!("a majority answers all the same: {}", why.message)),
         };
         QuorumProbe { majority, members }
     }

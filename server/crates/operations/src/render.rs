@@ -101,14 +101,7 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::Member { call, .. } => EffectView::Etcd { call: call.words() },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::SshKey(work) => EffectView::Record { what: work.words(&host) },
-        Effect::RecordToken { token } => EffectView::Record { what: format!("the console knows the token {token}") },
-        Effect::RecordMembers { members } => {
-            let names: Vec<&str> = members.iter().map(|m| m.name.as_str()).collect();
-            EffectView::Record { what: format!("the console expects the members {}", names.join(", ")) }
-        }
-        Effect::RecordQuota { quota } => {
-            EffectView::Record { what: format!("the console knows the quota of {} bytes", quota.0) }
-        }
+        Effect::UpdateCluster(update) => EffectView::Record { what: update.summary() },
         Effect::LeaveHostTask(part) => EffectView::Record {
             what: format!(
                 "should {} be away, the console stops and disables etcd there and sets {}/member aside once it is back",

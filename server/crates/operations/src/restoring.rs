@@ -18,8 +18,6 @@ use quorate_domain::{
 };
 use quorate_remote::STAGING;
 
-/// The first version whose etcdutl raises revisions.
-pub(crate) const BUMPS: Version = Version::new(3, 5, 10);
 /// Where nobody knows what was written since the snapshot.
 const UNKNOWN: Wide = Wide(1_000_000_000);
 
@@ -123,9 +121,9 @@ pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, b
         _ if too_new(snapshot, etcd).is_some() => {
             (Verdict::Fail, which(snapshot, etcd), "Install a version that is not older than the snapshot")
         }
-        _ if etcd < BUMPS && bump != Bump::Not => (
+        _ if etcd < Version::FIRST_WITH_BUMP && bump != Bump::Not => (
             Verdict::Fail,
-            format!("etcd {etcd} cannot raise revisions; from {BUMPS} on it can"),
+            format!("etcd {etcd} cannot raise revisions; from {} on it can", Version::FIRST_WITH_BUMP),
             "Restore without raising them, and restart everything that watches keys",
         ),
         (_, Some(_)) => (

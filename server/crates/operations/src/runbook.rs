@@ -201,11 +201,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Snapshot(work) => snapshots::work(logins, login, work),
         Effect::SshKey(work) => by_console(*work, &login.destination),
         // A command, because a lane of nothing else must not be empty.
-        Effect::RecordToken { .. } => ": # in Quorate: nothing; a configuration that differs is shown".to_owned(),
-        Effect::RecordQuota { .. } => "# in Quorate: the quota is noted when it changes the cluster".to_owned(),
-        Effect::RecordMembers { .. } => {
-            "# in Quorate: look at the cluster's page; it follows the member list".to_owned()
-        }
+        Effect::UpdateCluster(_) => ": # nothing to do on the hosts; the console updates its inventory".to_owned(),
         Effect::LeaveHostTask(part) => once_it_is_back(part),
         Effect::CloseHostTask(_) => "# in Quorate: forget the task on the host's page".to_owned(),
         Effect::RegisterCluster(new) => {

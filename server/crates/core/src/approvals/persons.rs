@@ -7,7 +7,6 @@ use crate::{
     actor::{Actor, Via},
     console::Console,
     error::CoreError,
-    permit::run_action,
     tokens::Dead,
 };
 use quorate_domain::{
@@ -102,7 +101,7 @@ impl Console {
     ) -> Result<Result<Standing, String>, CoreError> {
         let who = &request.requested_by;
         let scope = Scope::Cluster(request.cluster.clone());
-        let may = |asker: &Standing| asker.actor.rights.allows(run_action(request.class), &scope);
+        let may = |asker: &Standing| asker.actor.rights.allows(request.class.action(), &scope);
         Ok(match self.standing(who, &request.user, token).await? {
             Ok(asker) if !may(&asker) => Err(format!("{who} may not do this in {} any more", request.cluster_name)),
             asker => asker,

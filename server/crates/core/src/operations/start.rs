@@ -46,7 +46,7 @@ impl Console {
         let StartRequest { kind, params, digest, confirm, reason } = request;
         let (plan, actor) = (self.make_plan(permit, &kind, params.clone()).await?, permit.actor());
         self.check_start(permit, &plan.title, plan.confirm.as_deref(), confirm.as_deref()).await?;
-        let Some(stuck) = self.ready_to_start(&plan, &digest, &actor.user).await? else {
+        let Some(stuck) = self.ready_to_start(&plan, plan.digest() == digest, &actor.user).await? else {
             return Ok(StartOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
         };
         if self.takes_two(&plan).await? {
@@ -72,21 +72,21 @@ impl Console {
     }
 
     /// What has to be so right before a start of `user`, whoever approved it: the operations that it takes over; none when the
-    /// plan is not that of `digest` any more.
+    /// plan is not the `reviewed` one any more.
     ///
     /// # Errors
     /// Failed checks, another operation's claims, somebody else's maintenance.
     pub(crate) async fn ready_to_start(
         &self,
         plan: &Plan,
-        digest: &str,
+        reviewed: bool,
         user: &UserId,
     ) -> Result<Option<Vec<OperationRow>>, CoreError> {
         let stuck = self.taken_over(plan).await?;
         if let Some(by) = self.claimed(plan, &stuck).await? {
             return Err(busy(&by, "one of its hosts or its name"));
         }
-        if plan.digest() != digest {
+        if !reviewed {
             return Ok(None);
         }
         if !plan.startable() {

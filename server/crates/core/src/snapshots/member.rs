@@ -1,8 +1,7 @@
 //! Which member a snapshot is taken from. Invariant: pure; a voter that answers and follows the leader in the newest term, without
 //! a CORRUPT alarm of its own; a follower that is caught up before the leader, whose disk has enough to do; never a learner.
 
-use quorate_domain::cluster::{ClusterView, MemberRole, MemberStatus, MemberView, NOSPACE, Reachability};
-use quorate_etcd::alarms;
+use quorate_domain::cluster::{CORRUPT, ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
 
 /// A follower this many entries behind the leader is caught up, as far as a snapshot goes: what comes in while one is begun.
 const CAUGHT_UP: u64 = 1000;
@@ -60,7 +59,7 @@ fn unfit(view: &ClusterView, member: &MemberView, term: u64) -> Option<String> {
         return Some("it is cut off from the others".into());
     }
     // NOSPACE does not affect the data, and a backup is wanted most before space is reclaimed.
-    if alarms(&status.errors).iter().any(|alarm| alarm.member == member.id && alarm.name != NOSPACE) {
+    if member.has_alarm(CORRUPT) {
         return Some("it has a CORRUPT alarm".into());
     }
     let behind = view.lag(member).unwrap_or(u64::MAX);

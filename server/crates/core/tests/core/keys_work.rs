@@ -6,7 +6,7 @@ use quorate_core::{Actor, act};
 use quorate_domain::{
     OperationId, Problem, ProblemKind, Role, Scope,
     keys::{KeyFile, KeyRule, KeySettings},
-    operation::{Choice, Counted, OperationDetail, OperationState, StepState},
+    operation::{Choice, OperationDetail, OperationState, StepState},
     plan::{PlanRequest, PlanView, StartOutcome, StartRequest},
 };
 use quorate_etcd::Range;
@@ -144,7 +144,7 @@ async fn an_import_stops_between_two_batches_and_its_undo_takes_back_what_it_wro
     let view = stage.permit::<act::ViewOperations>(&Actor::cli(), Scope::Global).await;
     until_some(PATIENCE, "the keys are being written", async || {
         let lines = stage.console.output(&view, &id, 0).await.expect("output");
-        lines.iter().any(|line| line.step == 1 && Counted::read(&line.text).is_some()).then_some(())
+        lines.iter().any(|line| line.step == 1 && line.progress.is_some()).then_some(())
     })
     .await;
     stage.console.steer(&Actor::cli(), &id, Choice::Cancel).await.expect("cancelled");

@@ -1,31 +1,24 @@
-//! How far a long step is, as a line of its output. Invariant: a page reads what a step said, and takes no other line for it.
+//! The progress of a long step.
 
+use crate::wide::Wide;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// `deleted: 12 000 of 100 000`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Shown as `deleted: 12 000 of 100 000`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Counted {
     /// What is done with each.
     pub doing: String,
     /// How many are through.
-    pub done: u64,
+    pub done: Wide,
     /// How many there are; never less.
-    pub of: u64,
-}
-
-impl Counted {
-    /// What a line says; none where it is another one.
-    pub fn read(line: &str) -> Option<Self> {
-        let (doing, numbers) = line.split_once(": ")?;
-        let (done, of) = numbers.split_once(" of ")?;
-        let (done, of) = (number(done)?, number(of)?);
-        (done <= of).then(|| Self { doing: doing.to_owned(), done, of })
-    }
+    pub of: Wide,
 }
 
 impl fmt::Display for Counted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} of {}", self.doing, thousands(self.done), thousands(self.of))
+        write!(f, "{}: {} of {}", self.doing, thousands(self.done.0), thousands(self.of.0))
     }
 }
 
@@ -44,10 +37,6 @@ pub fn thousands(number: u64) -> String {
 
 const GAP: char = '\u{a0}';
 
-fn number(text: &str) -> Option<u64> {
-    text.replace(GAP, "").parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,14 +45,5 @@ mod tests {
     fn numbers_are_set_in_groups() {
         let plain = |number| thousands(number).replace(GAP, " ");
         assert_eq!((plain(7), plain(12_000), plain(1_234_567)), ("7".into(), "12 000".into(), "1 234 567".into()));
-    }
-
-    #[test]
-    fn what_was_said_is_read_again_and_nothing_else() {
-        let counted = Counted { doing: "put back".into(), done: 12_000, of: 1_234_567 };
-        assert_eq!(Counted::read(&counted.to_string()), Some(counted));
-        for other in ["keys: 7 deleted", "waiting: 3 of 5 members", "put: 7 of 3", "put: of 3", "7 of 9", ""] {
-            assert_eq!(Counted::read(other), None, "{other:?}");
-        }
     }
 }

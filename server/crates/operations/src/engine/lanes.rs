@@ -10,7 +10,7 @@ use crate::{
 };
 use futures::{FutureExt, future::join_all};
 use quorate_domain::{OperationId, operation::OperationState};
-use quorate_store::OperationRow;
+use quorate_store::{NewOutput, OperationRow};
 use std::{fmt, sync::Arc};
 
 /// Why a step did not come to its end.
@@ -42,12 +42,18 @@ impl Engine {
         lanes: &'a [Lane],
         pick: impl Fn(&'a Lane) -> Work<'a>,
     ) -> Result<(), Unended> {
-        let writer = output::Writer::start(self.0.store.clone(), self.0.events.clone(), row.id.clone(), index(step));
+        let writer = output::Writer::start(self.0.store.clone(), self.0.events.clone(), row.id.clone());
         let inventory = self.0.planner.inventory.clone();
         let sender = writer.sender();
-        let sink: OutputSink = Arc::new(move |host, text| {
+        let sink: OutputSink = Arc::new(move |host, text, progress| {
             // The writer ends after the lanes; a line that comes later has no reader and may go.
-            let _ = sender.send(output::Line { host: host.to_owned(), text, at: inventory.now() });
+            let _ = sender.send(NewOutput {
+                step: index(step),
+                host: host.to_owned(),
+                text,
+                progress,
+                at: inventory.now(),
+            });
         });
         let cancelled = self.cancel_ask(&row.id);
         let task = Task { operation: row.id.clone(), cluster: row.cluster.clone(), step, output: sink, cancelled };

@@ -2,7 +2,7 @@
 //! writer, never the step.
 
 use crate::context::EngineEvents;
-use quorate_domain::{OperationId, Timestamp};
+use quorate_domain::OperationId;
 use quorate_store::{NewOutput, Store};
 use std::sync::Arc;
 use tokio::{
@@ -10,29 +10,22 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// One line as it comes.
-pub(super) struct Line {
-    pub host: String,
-    pub text: String,
-    pub at: Timestamp,
-}
-
 /// A task that writes lines until all senders are gone.
 pub(super) struct Writer {
-    sender: UnboundedSender<Line>,
+    sender: UnboundedSender<NewOutput>,
     task: JoinHandle<()>,
 }
 
 const BATCH: usize = 200;
 
 impl Writer {
-    pub(super) fn start(store: Store, events: Arc<dyn EngineEvents>, operation: OperationId, step: u32) -> Self {
+    pub(super) fn start(store: Store, events: Arc<dyn EngineEvents>, operation: OperationId) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let task = tokio::spawn(write(store, events, operation, step, receiver));
+        let task = tokio::spawn(write(store, events, operation, receiver));
         Self { sender, task }
     }
 
-    pub(super) fn sender(&self) -> UnboundedSender<Line> {
+    pub(super) fn sender(&self) -> UnboundedSender<NewOutput> {
         self.sender.clone()
     }
 
@@ -49,14 +42,11 @@ async fn write(
     store: Store,
     events: Arc<dyn EngineEvents>,
     operation: OperationId,
-    step: u32,
-    mut receiver: UnboundedReceiver<Line>,
+    mut receiver: UnboundedReceiver<NewOutput>,
 ) {
     let mut batch = Vec::new();
     while receiver.recv_many(&mut batch, BATCH).await > 0 {
-        let lines: Vec<NewOutput> =
-            batch.drain(..).map(|line| NewOutput { step, host: line.host, text: line.text, at: line.at }).collect();
-        match store.append_output(&operation, &lines).await {
+        match store.append_output(&operation, &std::mem::take(&mut batch)).await {
             Ok(written) => events.output(&operation, &written),
             // Output is a comfort: a full disk must not stop a step that is half done.
             Err(error) => tracing::warn!(%operation, %error, "output was not kept"),

@@ -37,7 +37,7 @@ impl Engine {
             operation: row.id.clone(),
             cluster: row.cluster.clone(),
             step: plan.steps.len(),
-            output: Arc::new(|_, _| {}),
+            output: Arc::new(|_, _, _| {}),
             // There is nothing left to cancel.
             cancelled: Arc::new(|| ready(false).boxed()),
         };

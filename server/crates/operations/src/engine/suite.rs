@@ -12,7 +12,7 @@ use crate::{
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord},
+    cluster::ClusterRecord,
     host::{Contact, Elevation, HostSummary, Trust},
     host_task::HostTask,
     keys::Key,
@@ -139,13 +139,7 @@ impl Inventory for TestInventory {
     async fn cluster(&self, _id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
         Ok(None)
     }
-    async fn record_members(&self, _id: &ClusterId, _members: &[ClusterMemberRecord]) -> Result<(), String> {
-        Ok(())
-    }
-    async fn record_quota(&self, _id: &ClusterId, _quota: Wide) -> Result<(), String> {
-        Ok(())
-    }
-    async fn record_token(&self, _id: &ClusterId, _token: &str) -> Result<(), String> {
+    async fn update_cluster(&self, _id: &ClusterId, _update: &crate::effect::ClusterUpdate) -> Result<(), String> {
         Ok(())
     }
     async fn snapshot(&self, _id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {

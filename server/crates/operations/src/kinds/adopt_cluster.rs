@@ -122,7 +122,7 @@ fn checks(params: &AdoptParams, found: &Found, version: Version) -> Vec<Check> {
         by.map_or_else(|| "not under management yet".to_owned(), |name| format!("it is here already, as {name}"));
     check("managed", "", verdict, answer, "Open that cluster, or forget it there first");
     let (verdict, answer) = match version {
-        v if v >= Version::new(3, 5, 0) => (Verdict::Pass, format!("etcd {v}: all operations")),
+        v if v >= Version::OLDEST_MANAGED => (Verdict::Pass, format!("etcd {v}: all operations")),
         v => (Verdict::Warn, format!("etcd {v}: it is watched; members are changed from 3.5 on only")),
     };
     check("version", "", verdict, answer, "Upgrade it before members are to be changed");

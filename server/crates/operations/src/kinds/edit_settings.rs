@@ -3,7 +3,7 @@
 
 use crate::{
     context::Planner,
-    effect::Effect,
+    effect::ClusterUpdate,
     error::PlanError,
     membership::{self, Scene},
     plan::{Lane, Plan, Step},
@@ -63,7 +63,7 @@ fn compose(scene: &Scene, params: &SettingsParams) -> Result<Plan, PlanError> {
     plan.steps.push(Step::of("write_settings", "Write the settings into etcd.conf of every member", lanes));
     plan.steps.extend(restarts);
     if let Some(quota) = params.settings.quota {
-        let note = |quota| Effect::RecordQuota { quota }.into();
+        let note = ClusterUpdate::quota;
         let part = Part { actions: vec![note(quota)], undo: vec![note(scene.record.quota)] };
         plan.steps.push(Step::of("record", "The console knows the new quota", vec![Lane::at(target.place(), part)]));
     }

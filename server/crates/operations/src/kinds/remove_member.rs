@@ -3,7 +3,7 @@
 
 use crate::{
     context::Planner,
-    effect::{Action, Effect, HostPart, MemberCall},
+    effect::{Action, ClusterUpdate, Effect, HostPart, MemberCall},
     error::PlanError,
     membership::{self, Scene, Seat},
     plan::{Lane, Plan, Step},
@@ -115,7 +115,7 @@ pub(super) fn removal(scene: &Scene, leaving: &[&Seat], token: &str) -> Removal 
         let seats = leaving.iter().filter(|seat| seat.reached.is_ok() == reached);
         seats.filter_map(|seat| host_part(scene, seat, token)).collect()
     };
-    let mut notes: Vec<Action> = vec![Effect::RecordMembers { members: scene.records_without(&gone) }.into()];
+    let mut notes: Vec<Action> = vec![ClusterUpdate::members(scene.records_without(&gone))];
     // A host that is reached can die now: whoever hands the operation over then must not leave behind what nobody remembers.
     notes.extend(parts(true).into_iter().map(|part| Action::from(Effect::LeaveHostTask(part))));
     let note = Part { actions: notes, undo: Vec::new() };

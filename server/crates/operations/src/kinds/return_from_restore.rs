@@ -7,7 +7,7 @@ use super::restore_in_place::{
 };
 use crate::{
     context::Planner,
-    effect::{Action, ClusterTarget, Effect, Place, SnapshotWork},
+    effect::{Action, ClusterTarget, ClusterUpdate, Effect, Place, SnapshotWork},
     error::PlanError,
     membership,
     plan::{Lane, Plan, Step},
@@ -211,7 +211,7 @@ fn steps(record: &ClusterRecord, params: &ReturnParams, live: &Live, works: &[Wo
     }));
     steps.push(membership::verify_step(&target, &[], &[], &params.token));
     let before = works.first().and_then(|work| setting(work.conf, "initial-cluster-token")).unwrap_or_default();
-    let token = |token: &str| vec![Effect::RecordToken { token: token.to_owned() }.into()];
+    let token = |token: &str| vec![ClusterUpdate::token(token)];
     let part = Part { actions: token(before), undo: token(&record.token) };
     steps.push(console("note", "The console knows the token of before", part));
     steps

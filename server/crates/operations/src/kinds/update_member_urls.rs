@@ -9,7 +9,7 @@ mod ways;
 use super::{Kind, gap_of_restarts, params_of};
 use crate::{
     context::Planner,
-    effect::{Action, ClusterTarget, Effect, LEARNER_PROMOTED, MemberCall, MemberRef, Place},
+    effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTED, MemberCall, MemberRef, Place},
     error::PlanError,
     membership::{self, Scene, Seat},
     plan::{Lane, Plan, Step},
@@ -177,7 +177,7 @@ impl<'p> Moving<'p> {
         let mut steps = if self.peer() { self.told(scene) } else { Vec::new() };
         steps.extend(file.map(|(place, file)| self.written(scene, place, file)));
         steps.push(self.restarted(scene, place));
-        let note = |members| Effect::RecordMembers { members }.into();
+        let note = ClusterUpdate::members;
         let part = Part { actions: vec![note(self.records(scene))], undo: vec![note(scene.record.members.clone())] };
         let title = format!("The console expects {} there", self.who.name);
         steps.push(Step::of("record", title, vec![Lane::at(self.before.place(), part)]));

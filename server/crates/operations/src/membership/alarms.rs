@@ -9,7 +9,10 @@ use crate::{
     plan::{Lane, Plan, Step},
     steps::Part,
 };
-use quorate_domain::plan::{Check, Verdict};
+use quorate_domain::{
+    cluster::CORRUPT,
+    plan::{Check, Verdict},
+};
 use quorate_etcd::Alarm;
 
 const NAME: &str = "alarms";
@@ -28,7 +31,7 @@ pub(super) fn check(seen: &Observed) -> Check {
     if alarms.is_empty() {
         return Check::new(NAME, "", Verdict::Pass, "none", "");
     }
-    let advice = match alarms.iter().any(|alarm| alarm.name == "CORRUPT") {
+    let advice = match alarms.iter().any(|alarm| alarm.name == CORRUPT) {
         true => "Replace the member that it names; if that is 0, nobody knows whose data is right: restore a snapshot",
         false => "Clear the alarm first; a change of members does not mend its cause",
     };

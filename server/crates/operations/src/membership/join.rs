@@ -7,7 +7,7 @@ mod conf;
 use super::{Scene, Seat, hosts::let_go, initial_cluster};
 use crate::{
     context::Planner,
-    effect::{ClusterTarget, Effect, MemberCall, MemberRef, MemberTarget},
+    effect::{ClusterTarget, ClusterUpdate, Effect, MemberCall, MemberRef, MemberTarget},
     error::PlanError,
     plan::{Lane, Step},
     provision::{self, Provision, Resolved, Site, Survey, Surveyed},
@@ -273,7 +273,7 @@ impl Joining {
     /// Before a member is added the console expects it, so that the screen knows its host from the first moment; after it
     /// was taken out again it does not.
     fn noting(&self, scene: &Scene, i: usize, lane: Lane) -> Lane {
-        let note = |new| Effect::RecordMembers { members: self.records(scene, new) }.into();
+        let note = |new| ClusterUpdate::members(self.records(scene, new));
         let noted = Part { actions: vec![note(i + 1)], undo: vec![note(i)] };
         let part = noted.then(Part { actions: lane.actions, undo: lane.undo });
         Lane { actions: part.actions, undo: part.undo, ..lane }

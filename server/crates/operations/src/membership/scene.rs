@@ -28,9 +28,6 @@ use quorate_store::StoreError;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The oldest version whose members are changed (design: 3.4 is adopted, saved and upgraded only).
-const OLDEST: Version = Version::new(3, 5, 0);
-
 /// A cluster as it is found when a plan is made.
 pub(crate) struct Scene {
     /// What the console keeps.
@@ -248,8 +245,8 @@ impl Scene {
         )];
         checks.push(alarms::check(seen));
         let version = self.version();
-        if version < OLDEST {
-            let answer = format!("etcd {version}: members are changed from {OLDEST} on only");
+        if version < Version::OLDEST_MANAGED {
+            let answer = format!("etcd {version}: members are changed from {} on only", Version::OLDEST_MANAGED);
             checks.push(check("version", Verdict::Fail, answer, "Upgrade the cluster first; until then it is watched"));
         }
         if !self.gone.is_empty() {

@@ -35,7 +35,7 @@ async fn what_a_job_does_after_its_console_lost_it_is_taken_back_too() {
                 operation: OperationId::from_random([250; 10]),
                 cluster: None,
                 step: 0,
-                output: Arc::new(move |_: &str, line: String| {
+                output: Arc::new(move |_: &str, line: String, _| {
                     if line.starts_with("waiting: ") {
                         told.notify_one();
                     }

@@ -4,7 +4,7 @@
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp, VaultId,
-    cluster::{ClusterMemberRecord, ClusterRecord},
+    cluster::ClusterRecord,
     host::{Contact, Elevation, HostSummary, Trust},
     host_task::HostTask,
     keys::Key,
@@ -16,7 +16,7 @@ use quorate_domain::{
 use quorate_etcd::{Access, MemberClient, Range, RangeEnd};
 use quorate_operations::{
     Engine, EngineEvents, Inventory, Planner,
-    effect::{ClusterTarget, HostPart, NewCluster, SshKeyWork},
+    effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork},
 };
 use quorate_remote::{ConsoleKey, HostPool, Login, Target};
 use quorate_store::{KeptKeyFile, MasterKey, Store, StoreError};
@@ -128,14 +128,13 @@ impl Inventory for Known {
     async fn cluster(&self, _id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
         Ok(locked(&self.cluster).clone())
     }
-    async fn record_members(&self, _id: &ClusterId, members: &[ClusterMemberRecord]) -> Result<(), String> {
-        self.change(|record| record.members = members.to_vec())
-    }
-    async fn record_quota(&self, _id: &ClusterId, quota: Wide) -> Result<(), String> {
-        self.change(|record| record.quota = quota)
-    }
-    async fn record_token(&self, _id: &ClusterId, token: &str) -> Result<(), String> {
-        self.change(|record| record.token = token.to_owned())
+    async fn update_cluster(&self, _id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
+        let ClusterUpdate { members, quota, token } = update.clone();
+        self.change(|record| {
+            record.members = members.unwrap_or_else(|| record.members.clone());
+            record.quota = quota.unwrap_or(record.quota);
+            record.token = token.unwrap_or_else(|| record.token.clone());
+        })
     }
     async fn snapshot(&self, _id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
         Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot))

@@ -1,8 +1,15 @@
 //! What steps printed. Invariant: at most 4 KiB a line and 1 MiB a step are kept, then one line says so; numbers rise
 //! within the operation and survive pruning. Redaction happened before (`quorate-operations`).
 
-use crate::{Result, Store, StoreError, Tx, cells::Cells, tx::Db};
-use quorate_domain::{OperationId, Timestamp, operation::OutputLine};
+use crate::{
+    Result, Store, StoreError, Tx,
+    cells::{self, Cells},
+    tx::Db,
+};
+use quorate_domain::{
+    OperationId, Timestamp,
+    operation::{Counted, OutputLine},
+};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
@@ -22,6 +29,8 @@ pub struct NewOutput {
     pub host: String,
     /// The text, redacted.
     pub text: String,
+    /// The progress that it reports.
+    pub progress: Option<Counted>,
     /// When.
     pub at: Timestamp,
 }
@@ -34,7 +43,9 @@ struct Size {
 }
 
 fn line(row: &SqliteRow) -> Result<OutputLine> {
+    let progress: Option<String> = row.cell("progress")?;
     Ok(OutputLine {
+        progress: progress.map(|json| cells::from_json("progress", &json)).transpose()?,
         seq: row.cell("seq")?,
         at: row.at("at")?,
         step: row.count("step")?,
@@ -50,7 +61,7 @@ impl Store {
     /// The database failed.
     pub async fn output(&self, id: &OperationId, after_seq: i64, limit: u32) -> Result<Vec<OutputLine>> {
         let query = sqlx::query(
-            "SELECT seq, at, step, host, text FROM operation_output WHERE operation = ? AND seq > ?
+            "SELECT seq, at, step, host, text, progress FROM operation_output WHERE operation = ? AND seq > ?
              ORDER BY seq LIMIT ?",
         )
         .bind(id.as_str())
@@ -73,7 +84,14 @@ impl Store {
         let first = tx.take_output_numbers(id, kept.len()).await?;
         let numbered: Vec<OutputLine> = (first..)
             .zip(kept)
-            .map(|(seq, new)| OutputLine { seq, at: new.at, step: new.step, host: new.host, text: new.text })
+            .map(|(seq, NewOutput { step, host, text, progress, at })| OutputLine {
+                seq,
+                at,
+                step,
+                host,
+                text,
+                progress,
+            })
             .collect();
         for line in &numbered {
             tx.insert_output(id, line).await?;
@@ -146,14 +164,15 @@ impl Tx {
 
     async fn insert_output(&mut self, id: &OperationId, line: &OutputLine) -> Result<()> {
         let query = sqlx::query(
-            "INSERT INTO operation_output (operation, seq, at, step, host, text) VALUES (?, ?, ?, ?, ?, ?)",
+            "INSERT INTO operation_output (operation, seq, at, step, host, text, progress) VALUES (?, ?, ?, ?, ?, ?, ?)",
         )
         .bind(id.as_str())
         .bind(line.seq)
         .bind(line.at.0)
         .bind(line.step)
         .bind(line.host.as_str())
-        .bind(line.text.as_str());
+        .bind(line.text.as_str())
+.bind(line.progress.as_ref().map(|progress| serde_json::json!(progress).to_string()));
         self.execute(query, "keeping output").await?;
         Ok(())
     }
@@ -164,7 +183,7 @@ mod tests {
     use super::*;
 
     fn new(step: u32, text: String) -> NewOutput {
-        NewOutput { step, host: "lab1".into(), text, at: Timestamp(1) }
+        NewOutput { step, host: "lab1".into(), text, progress: None, at: Timestamp(1) }
     }
 
     #[test]

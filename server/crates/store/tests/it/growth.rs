@@ -10,7 +10,7 @@ const DAY: i64 = 24 * 60 * 60 * 1000;
 const NOW: i64 = 1000 * DAY;
 
 fn output(at: i64, text: &str) -> NewOutput {
-    NewOutput { step: 0, host: String::new(), text: text.into(), at: Timestamp(at) }
+    NewOutput { step: 0, host: String::new(), text: text.into(), progress: None, at: Timestamp(at) }
 }
 
 async fn fill(f: &Fixture) {

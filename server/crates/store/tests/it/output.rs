@@ -5,7 +5,7 @@ use quorate_domain::Timestamp;
 use quorate_store::{LINE_MAX, NewOutput, STEP_OUTPUT_MAX, StoreError};
 
 fn line(step: u32, text: impl Into<String>) -> NewOutput {
-    NewOutput { step, host: "lab1".into(), text: text.into(), at: Timestamp(9) }
+    NewOutput { step, host: "lab1".into(), text: text.into(), progress: None, at: Timestamp(9) }
 }
 
 #[tokio::test]

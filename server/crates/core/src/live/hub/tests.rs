@@ -119,7 +119,7 @@ impl OutputSource for Printed {
 }
 
 fn line(seq: i64) -> OutputLine {
-    OutputLine { seq, at: Timestamp(0), step: 0, host: String::new(), text: format!("line {seq}") }
+    OutputLine { progress: None, seq, at: Timestamp(0), step: 0, host: String::new(), text: format!("line {seq}") }
 }
 
 #[tokio::test]

@@ -104,7 +104,7 @@ async fn a_wait_that_may_take_an_hour_is_left_once_somebody_cancels() {
         operation: bench.id.clone(),
         cluster: None,
         step: 0,
-        output: Arc::new(|_, _| {}),
+        output: Arc::new(|_, _, _| {}),
         cancelled: Arc::new(|| ready(true).boxed()),
     };
     let wait = async |deadline_seconds| {

@@ -2,7 +2,10 @@
 
 use super::{Halt, Work};
 use crate::executor::SAID_EVERY;
-use quorate_domain::operation::{Counted, thousands};
+use quorate_domain::{
+    operation::{Counted, thousands},
+    wide::Wide,
+};
 use std::time::Instant;
 
 /// What became of the keys of a step so far.
@@ -23,7 +26,7 @@ impl Work<'_> {
         }
         self.tally.said = Some(now);
         let (done, of) = self.through();
-        self.executor.say(self.place, Counted { doing: doing.to_owned(), done, of }.to_string());
+        self.executor.report_progress(self.place, Counted { doing: doing.to_owned(), done: Wide(done), of: Wide(of) });
     }
 
     fn through(&self) -> (u64, u64) {

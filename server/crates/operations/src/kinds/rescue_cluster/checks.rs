@@ -17,6 +17,7 @@ use quorate_domain::{
     cluster::{ClusterMemberRecord, ClusterRecord},
     plan::{Check, Verdict},
     snapshots::{Bump, RescueParams, RescueWay, Survivor, comes_back},
+    version::Version,
 };
 
 /// What becomes of a member, and whether that is agreed to.
@@ -91,8 +92,8 @@ pub(super) fn site_checks(
     let mut checks = Vec::new();
     if let (Some(snapshot), Some(etcd)) = (&chosen.snapshot, found.etcd) {
         checks.push(restoring::version_check(name, snapshot, etcd, bump));
-    } else if let Some(etcd) = found.etcd.filter(|etcd| *etcd < restoring::BUMPS && bump != Bump::Not) {
-        let answer = format!("etcd {etcd} cannot raise revisions; from {} on it can", restoring::BUMPS);
+    } else if let Some(etcd) = found.etcd.filter(|etcd| *etcd < Version::FIRST_WITH_BUMP && bump != Bump::Not) {
+        let answer = format!("etcd {etcd} cannot raise revisions; from {} on it can", Version::FIRST_WITH_BUMP);
         let advice = "Rescue without raising them, and restart everything that watches keys";
         checks.push(Check::new("version", name, Verdict::Fail, answer, advice));
     }

@@ -3,7 +3,10 @@
 //! new cluster, nor while those who are given up have a quorum of their own; data is copied before any of it is opened or moved.
 
 use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect, HostPart, MemberTarget, Place, SnapshotRef, SnapshotWork},
+    effect::{
+        Action, ClusterTarget, ClusterUpdate, Condition, Effect, HostPart, MemberTarget, Place, SnapshotRef,
+        SnapshotWork,
+    },
     kinds::restore_in_place::{Whole, Work, ports},
     membership,
     plan::{Lane, Step},
@@ -139,10 +142,9 @@ impl Rescue<'_> {
     fn fence(&self, others: &ClusterTarget) -> Step {
         let otherwise = "members that were given up came back and have a quorum, with all that was written: hand this operation \
                          over, and replace the members that were rescued";
-        let record = Effect::RecordMembers { members: self.after.clone() };
+        let record = ClusterUpdate::members(self.after.clone());
         let tasks = self.unfenced.iter().cloned().map(Effect::LeaveHostTask);
-        let actions =
-            [self.lost(others, otherwise), record.into()].into_iter().chain(tasks.map(Action::from)).collect();
+        let actions = [self.lost(others, otherwise), record].into_iter().chain(tasks.map(Action::from)).collect();
         let title = "The console expects only those that go on, and fences the others once it reaches them";
         Step::of("fence", title, vec![Lane::at(self.whole.target.place(), Part { actions, undo: Vec::new() })])
     }

@@ -4,8 +4,8 @@
 use super::look::{Found, Site};
 use crate::{
     effect::{
-        Action, ClusterTarget, Condition, Effect, MemberCall, MemberRef, MemberTarget, Place, Run, SnapshotRef,
-        SnapshotWork,
+        Action, ClusterTarget, ClusterUpdate, Condition, Effect, MemberCall, MemberRef, MemberTarget, Place, Run,
+        SnapshotRef, SnapshotWork,
     },
     membership,
     plan::{Lane, Step},
@@ -215,7 +215,7 @@ impl Whole<'_> {
 
     /// What the console keeps of it, and what is left over.
     pub fn note(&self, snapshot: Option<&SnapshotRef>) -> Step {
-        let mut actions: Vec<Action> = vec![Effect::RecordToken { token: self.token.to_owned() }.into()];
+        let mut actions: Vec<Action> = vec![ClusterUpdate::token(self.token)];
         let released = snapshot.map(|snapshot| SnapshotWork::Release(snapshot.clone()));
         actions.extend(released.map(|work| Effect::Snapshot(work).into()));
         let console = Lane::at(self.target.place(), Part { actions, undo: Vec::new() });

@@ -1,0 +1,42 @@
+//! etcd's alarms, as each member reports them in its status.
+
+use crate::ids::MemberId;
+
+/// etcd's alarm for a database that has reached its quota.
+pub const NOSPACE: &str = "NOSPACE";
+/// etcd's alarm for members whose data differs.
+pub const CORRUPT: &str = "CORRUPT";
+
+/// An alarm that is raised somewhere in the cluster (every member tells all of them).
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Alarm {
+    /// The member that raised it.
+    pub member: MemberId,
+    /// `NOSPACE`, `CORRUPT`.
+    pub name: String,
+}
+
+/// Reads the alarms out of `Status.errors`, where they stand as `memberID:<decimal> alarm:<NAME>` beside other
+/// complaints, which are left out here.
+pub fn alarms(errors: &[String]) -> Vec<Alarm> {
+    let parse = |line: &String| {
+        let mut words = line.split_whitespace();
+        let member = words.next()?.strip_prefix("memberID:")?.parse().ok()?;
+        let name = words.next()?.strip_prefix("alarm:")?;
+        Some(Alarm { member: MemberId(member), name: name.to_owned() })
+    };
+    errors.iter().filter_map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alarms_are_found_among_other_complaints() {
+        let errors = ["memberID:10501334649042878790 alarm:NOSPACE ".to_owned(), "etcdserver: no leader".to_owned()];
+        let found = alarms(&errors);
+        assert_eq!(found, [Alarm { member: MemberId(10_501_334_649_042_878_790), name: "NOSPACE".into() }]);
+        assert!(alarms(&["memberID:x alarm:NOSPACE".into(), "alarm:NOSPACE".into(), String::new()]).is_empty());
+    }
+}

@@ -1,0 +1,65 @@
+//! A change to a cluster's record in the inventory.
+
+use super::{Action, Effect};
+use quorate_domain::{cluster::ClusterMemberRecord, wide::Wide};
+use serde::{Deserialize, Serialize};
+
+/// The properties to replace; the others keep their values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterUpdate {
+    /// All expected members, in order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub members: Option<Vec<ClusterMemberRecord>>,
+    /// The backend quota in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<Wide>,
+    /// `initial-cluster-token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+}
+
+impl ClusterUpdate {
+    /// Replaces the members.
+    pub fn members(members: Vec<ClusterMemberRecord>) -> Action {
+        Effect::UpdateCluster(Self { members: Some(members), ..Self::default() }).into()
+    }
+
+    /// Replaces the quota.
+    pub fn quota(quota: Wide) -> Action {
+        Effect::UpdateCluster(Self { quota: Some(quota), ..Self::default() }).into()
+    }
+
+    /// Replaces the token.
+    pub fn token(token: &str) -> Action {
+        Effect::UpdateCluster(Self { token: Some(token.to_owned()), ..Self::default() }).into()
+    }
+
+    /// One line for the review page and the runbook.
+    pub fn summary(&self) -> String {
+        let names =
+            |members: &Vec<ClusterMemberRecord>| members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ");
+        let changes = [
+            self.members.as_ref().map(|members| format!("members {}", names(members))),
+            self.quota.map(|quota| format!("quota {} bytes", quota.0)),
+            self.token.as_ref().map(|token| format!("token {token}")),
+        ];
+        format!("update the inventory: {}", changes.into_iter().flatten().collect::<Vec<_>>().join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_effects_of_release_0_1_0_are_read() {
+        for (stored, action) in [
+            (json!({"record_members": {"members": []}}), ClusterUpdate::members(Vec::new())),
+            (json!({"record_quota": {"quota": "7"}}), ClusterUpdate::quota(Wide(7))),
+            (json!({"record_token": {"token": "t"}}), ClusterUpdate::token("t")),
+        ] {
+            assert_eq!(serde_json::from_value::<Effect>(stored).expect("an effect"), action.effect);
+        }
+    }
+}

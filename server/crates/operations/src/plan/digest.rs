@@ -1,0 +1,120 @@
+//! The digest of a plan. It covers the kind, parameters, effects, rollback actions and check verdicts, but no measurement and no
+//! title or message, so that rewording does not invalidate a review.
+
+use super::{Plan, Step};
+use crate::effect::Effect;
+use quorate_domain::plan::{EffectView, PlanStep, Question, Verdict};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+impl Plan {
+    /// SHA-256 in hex.
+    pub fn digest(&self) -> String {
+        let mut steps = self.steps.clone();
+        for step in &mut steps {
+            step.title.clear();
+            step.waits = step.waits.take().map(|_| Question { label: String::new(), sentence: String::new() });
+            guard_messages(step).for_each(String::clear);
+        }
+        self.digest_with(&json!(steps))
+    }
+
+    /// Whether this is the plan that was reviewed as `reviewed` and had the digest `digest`.
+    pub fn matches_review(&self, digest: &str, reviewed: &[PlanStep]) -> bool {
+        self.digest() == digest || self.digest_of_0_1_0(reviewed) == digest
+    }
+
+    /// Release 0.1.0 also hashed the wording, which is taken from the stored review here.
+    fn digest_of_0_1_0(&self, reviewed: &[PlanStep]) -> String {
+        let mut steps = self.steps.clone();
+        for (step, reviewed) in steps.iter_mut().zip(reviewed) {
+            step.title.clone_from(&reviewed.title);
+            step.waits = step.waits.take().map(|question| reviewed.waits.clone().unwrap_or(question));
+            let stored = reviewed.effects.iter().chain(&reviewed.undo).filter_map(|effect| match effect {
+                EffectView::Record { what } => Some(what.split_once("; otherwise: ")?.1),
+                _ => None,
+            });
+            guard_messages(step).zip(stored).for_each(|(message, stored)| stored.clone_into(message));
+        }
+        let mut steps = json!(steps);
+        rename_cluster_updates(&mut steps);
+        self.digest_with(&steps)
+    }
+
+    fn digest_with(&self, steps: &Value) -> String {
+        // A check that passes needs no decision, so one that appears later must not change the digest.
+        let unpassed = self.checks.iter().filter(|check| check.verdict != Verdict::Pass);
+        let verdicts: Vec<_> = unpassed.map(|check| (&check.name, &check.subject, check.verdict)).collect();
+        let reviewed = json!({
+            "kind": self.kind,
+            "kind_version": self.kind_version,
+            "params": self.params,
+            "hosts": self.hosts,
+            "logins": self.logins,
+            "steps": steps,
+            "verdicts": verdicts,
+            "point_of_no_return": self.point_of_no_return,
+            "confirm": self.confirm,
+        });
+        hex::encode(Sha256::digest(reviewed.to_string().as_bytes()))
+    }
+}
+
+/// In the order of the review page: the actions of all lanes, then their rollback actions.
+fn guard_messages(step: &mut Step) -> impl Iterator<Item = &mut String> {
+    let (actions, undo): (Vec<_>, Vec<_>) =
+        step.lanes.iter_mut().map(|lane| (&mut lane.actions, &mut lane.undo)).unzip();
+    actions.into_iter().chain(undo).flatten().filter_map(|action| match &mut action.effect {
+        Effect::Guard { otherwise, .. } => Some(otherwise),
+        _ => None,
+    })
+}
+
+/// Writes `{"update_cluster": {"token": …}}` as `{"record_token": {"token": …}}`.
+fn rename_cluster_updates(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(rename_cluster_updates),
+        Value::Object(fields) => match fields.remove("update_cluster") {
+            Some(update) => {
+                let property = update.as_object().and_then(|update| update.keys().next().cloned());
+                fields.insert(format!("record_{}", property.unwrap_or_default()), update);
+            }
+            None => fields.values_mut().for_each(rename_cluster_updates),
+        },
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{effect::Run, kinds::rescue_cluster::tests::sample_plan, render};
+
+    fn reworded(mut plan: Plan) -> Plan {
+        for step in &mut plan.steps {
+            step.title.push('!');
+            step.waits.iter_mut().for_each(|question| question.sentence.push('!'));
+            guard_messages(step).for_each(|message| message.push('!'));
+        }
+        plan
+    }
+
+    #[test]
+    fn wording_does_not_change_the_digest() {
+        assert_eq!(reworded(sample_plan()).digest(), sample_plan().digest());
+    }
+
+    #[test]
+    fn a_review_by_release_0_1_0_matches_after_rewording_but_not_after_another_effect() {
+        let released = sample_plan();
+        let steps = json!(released.steps).to_string();
+        let steps = steps.replace(r#""update_cluster":{"members""#, r#""record_members":{"members""#);
+        let steps = steps.replace(r#""update_cluster":{"token""#, r#""record_token":{"token""#);
+        let digest = released.digest_with(&serde_json::from_str(&steps).expect("JSON"));
+        let review = render::view(&released).steps;
+        let mut plan = reworded(released);
+        assert!(plan.matches_review(&digest, &review));
+        plan.steps[0].lanes[0].actions.push(Run::new(["true"]).into());
+        assert!(!plan.matches_review(&digest, &review));
+    }
+}
