@@ -192,10 +192,10 @@ pub(crate) fn percent_encoded(text: &str) -> String {
 
 /// Paths only: a query can hold what a person typed.
 async fn log(request: Request, next: Next) -> Response {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let span = tracing::info_span!("request", method = %request.method(), path = request.uri().path());
     let began = tokio::time::Instant::now();
-    let response = next.run(request).await;
+    let response = tracing::Instrument::instrument(next.run(request), span.clone()).await;
     let millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-    tracing::debug!(%method, path, status = response.status().as_u16(), millis, "answered");
+    tracing::debug!(parent: &span, status = response.status().as_u16(), millis, "answered");
     response
 }

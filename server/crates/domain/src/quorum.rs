@@ -3,7 +3,7 @@
 
 mod change;
 
-pub use change::{Change, Roster, Ruling, Standing};
+pub use change::{Change, QuorumVerdict, Roster, Standing};
 
 use serde::{Deserialize, Serialize};
 

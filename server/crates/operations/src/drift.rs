@@ -4,7 +4,7 @@
 use crate::{
     context::Planner,
     error::PlanError,
-    membership::{Scene, Seat, initial_cluster},
+    membership::{PlanningContext, Seat, initial_cluster},
     render,
 };
 use futures::future::join_all;
@@ -42,7 +42,7 @@ pub(crate) struct ForeignUnit {
 /// A cluster's members with what lies on their hosts, and what all of them should share.
 pub(crate) struct Inspection {
     /// The cluster.
-    pub scene: Scene,
+    pub scene: PlanningContext,
     /// In the order of the scene's seats.
     pub found: Vec<Found>,
     shared: BTreeMap<String, String>,
@@ -73,15 +73,15 @@ impl Inspection {
     /// Looks at the cluster and reads its hosts in parallel.
     ///
     /// # Errors
-    /// As [`Scene::look`].
+    /// As [`PlanningContext::look`].
     pub async fn look(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
-        let scene = Scene::look(planner, cluster).await?;
+        let scene = PlanningContext::look(planner, cluster).await?;
         let found = join_all(scene.seats.iter().map(|seat| read(planner, &scene, seat))).await;
         Ok(Self::of(scene, found))
     }
 
     /// Of what was read.
-    pub fn of(scene: Scene, found: Vec<Found>) -> Self {
+    pub fn of(scene: PlanningContext, found: Vec<Found>) -> Self {
         let confs: Vec<&str> = scene.seats.iter().filter_map(|seat| seat.conf.as_deref()).collect();
         let shared = config::shared(&confs);
         let (initial_cluster, version) = (initial_cluster(&scene, &[], &[]), scene.version());
@@ -224,7 +224,7 @@ fn differs(text: Option<&str>, wanted: &str) -> Option<String> {
     (text? != wanted).then(|| wanted.to_owned())
 }
 
-async fn read(planner: &Planner, scene: &Scene, seat: &Seat) -> Found {
+async fn read(planner: &Planner, scene: &PlanningContext, seat: &Seat) -> Found {
     let Some(host) = &seat.connection else {
         let problem = seat.reached.clone().err().unwrap_or_else(|| "its host was not reached".into());
         return Found { facts: None, ownership: BTreeMap::new(), foreign: None, problem };

@@ -6,7 +6,7 @@ use crate::{
     context::{EngineEvents, Planner},
     effect::{ClusterTarget, Condition, Effect},
     error::{OperationError, PlanError},
-    executor::{Hands, Work},
+    executor::{Executor, Work},
     kinds,
     plan::Plan,
     recovery::{self, Recover, Unfinished},
@@ -30,6 +30,7 @@ use std::{
     time::Duration,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tracing::Instrument;
 
 mod lanes;
 mod output;
@@ -50,7 +51,7 @@ pub struct Engine(Arc<Inner>);
 struct Inner {
     store: Store,
     planner: Planner,
-    hands: Arc<dyn Hands>,
+    executor: Arc<dyn Executor>,
     events: Arc<dyn EngineEvents>,
     driven: Mutex<HashSet<OperationId>>,
     tasks: TaskTracker,
@@ -81,14 +82,14 @@ enum Pass {
 impl Engine {
     /// An engine over these parts. `abort_after` is the crash tests' way to die right after that many log entries.
     pub fn new(store: Store, planner: Planner, events: Arc<dyn EngineEvents>, abort_after: Option<u32>) -> Self {
-        let hands = Arc::new(planner.clone());
-        Self::with_hands(store, planner, hands, events, abort_after, || std::process::abort())
+        let executor = Arc::new(planner.clone());
+        Self::with_executor(store, planner, executor, events, abort_after, || std::process::abort())
     }
 
-    fn with_hands(
+    fn with_executor(
         store: Store,
         planner: Planner,
-        hands: Arc<dyn Hands>,
+        executor: Arc<dyn Executor>,
         events: Arc<dyn EngineEvents>,
         abort_after: Option<u32>,
         die: fn(),
@@ -96,7 +97,7 @@ impl Engine {
         Self(Arc::new(Inner {
             store,
             planner,
-            hands,
+            executor,
             events,
             driven: Mutex::default(),
             tasks: TaskTracker::new(),
@@ -175,7 +176,8 @@ impl Engine {
     /// Lets the engine work on an operation that is active; does nothing when it is worked on already or rests.
     pub fn resume(&self, id: OperationId) {
         let engine = self.clone();
-        self.spawn(async move { engine.drive(&id).await });
+        let span = tracing::info_span!(parent: None, "operation", %id);
+        self.spawn(async move { engine.drive(&id).await }.instrument(span));
     }
 
     /// Begins work that ends with the engine.
@@ -311,7 +313,8 @@ impl Engine {
         }
         self.log(&row.id, number, LogKind::Started, "").await?;
         let lanes = &plan.steps[number].lanes;
-        let result = self.run_lanes(row, number, lanes, Work::forward).await;
+        let span = tracing::info_span!("step", kind = plan.kind, key = plan.steps[number].key);
+        let result = self.run_lanes(row, number, lanes, Work::forward).instrument(span).await;
         if result.is_ok() && number + 1 == plan.steps.len() {
             self.refresh_status(row).await;
         }
@@ -331,7 +334,8 @@ impl Engine {
         let plan = parse_plan(row)?;
         self.log(&row.id, number, LogKind::UndoStarted, "").await?;
         let lanes = &plan.steps[number].lanes;
-        let result = self.run_lanes(row, number, lanes, Work::back).await;
+        let span = tracing::info_span!("rollback", kind = plan.kind, key = plan.steps[number].key);
+        let result = self.run_lanes(row, number, lanes, Work::back).instrument(span).await;
         if result.is_ok() && number == 0 {
             self.refresh_status(row).await;
         }

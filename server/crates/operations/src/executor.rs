@@ -69,10 +69,9 @@ impl<'a> Work<'a> {
     }
 }
 
-/// What the engine lets a lane be done by. The console has one kind, the `Executor`; the engine's own tests have another
-/// that notes what it was told to do, so that they are about the log and nothing else.
+/// Runs lanes for the engine. The engine's tests substitute one that only records its calls.
 #[async_trait::async_trait]
-pub trait Hands: Send + Sync {
+pub trait Executor: Send + Sync {
     /// Does `work` at `place`, leaving out what holds already.
     ///
     /// # Errors
@@ -83,21 +82,21 @@ pub trait Hands: Send + Sync {
     async fn diagnose(&self, task: &Task, place: &Place, commands: &[Run]);
 }
 
-/// The real hands: SSH and etcd.
+/// Runs lanes over SSH and etcd.
 #[async_trait::async_trait]
-impl Hands for Planner {
+impl Executor for Planner {
     async fn run(&self, task: &Task, place: &Place, work: Work<'_>) -> Result<(), OperationError> {
-        Executor { planner: self.clone(), task: task.clone() }.run(place, work).await
+        StepExecutor { planner: self.clone(), task: task.clone() }.run(place, work).await
     }
 
     async fn diagnose(&self, task: &Task, place: &Place, commands: &[Run]) {
-        Executor { planner: self.clone(), task: task.clone() }.diagnose(place, commands).await;
+        StepExecutor { planner: self.clone(), task: task.clone() }.diagnose(place, commands).await;
     }
 }
 
 /// Runs the actions of one step of one operation.
 #[derive(Clone)]
-pub struct Executor {
+pub struct StepExecutor {
     /// Hosts, clusters, SSH.
     pub planner: Planner,
     /// The step.
@@ -120,7 +119,7 @@ pub fn pause_after(tried: u32) -> Duration {
     Duration::from_millis(500 << tried)
 }
 
-impl Executor {
+impl StepExecutor {
     /// Does `work` at `place`, leaving out what holds already. Broken connections are tried again, each time from the first
     /// action: all of them observe or are harmless to repeat.
     ///

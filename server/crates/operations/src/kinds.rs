@@ -23,7 +23,7 @@ pub mod shrink_cluster;
 pub mod uninstall_cluster;
 pub mod update_member_urls;
 
-use crate::{context::Planner, error::PlanError, membership::Scene, plan::Plan};
+use crate::{context::Planner, error::PlanError, membership::PlanningContext, plan::Plan};
 use futures::future::BoxFuture;
 use quorate_domain::{
     names::check_name,
@@ -100,7 +100,12 @@ pub(crate) fn is_known(name: &str, version: u32) -> bool {
 }
 
 /// A plan of `kind` about the cluster of `scene`, with the completed parameters and no steps yet.
-fn done(kind: OperationKind, scene: &Scene, title: String, params: &impl Serialize) -> Result<Plan, PlanError> {
+fn done(
+    kind: OperationKind,
+    scene: &PlanningContext,
+    title: String,
+    params: &impl Serialize,
+) -> Result<Plan, PlanError> {
     let params = serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?;
     Ok(scene.plan(kind, title, params))
 }

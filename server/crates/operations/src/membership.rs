@@ -16,7 +16,7 @@ pub(crate) use alarms::{agreement_step, let_through, only_alarms};
 pub(crate) use conf::{as_existing, endpoints, initial_cluster, set, update_others, write};
 pub(crate) use found_conf::{FoundConf, conf_of, kept_conf};
 pub(crate) use hosts::{host_of, only_local};
-pub(crate) use scene::{Scene, Seat, record, ruling};
+pub(crate) use scene::{PlanningContext, Seat, record, ruling};
 
 use crate::{
     effect::{Action, ClusterTarget, Condition, Effect, MemberCall, Place, Run},
@@ -69,12 +69,12 @@ pub(crate) fn catch_up_step(target: &ClusterTarget, who: &crate::effect::MemberR
 }
 
 /// Whether a restart of any member stops writes once there are `new` voters more: with one or two there is none to spare.
-pub(crate) fn restart_is_an_outage(scene: &Scene, new: usize) -> bool {
+pub(crate) fn restart_is_an_outage(scene: &PlanningContext, new: usize) -> bool {
     scene.voters() + new <= 2 && scene.roster.tolerance().has_quorum()
 }
 
 /// What the rules say to a restart of a member; an outage that is declared by typing the name is a warning.
-pub(crate) fn restart_ruling(scene: &Scene, seat: &Seat) -> Check {
+pub(crate) fn restart_ruling(scene: &PlanningContext, seat: &Seat) -> Check {
     let mut ruling = scene.ruling(&seat.name(), &Change::Restart(seat.listed.id), "Bring the others back first");
     if restart_is_an_outage(scene, 0) && ruling.verdict == Verdict::Fail {
         ruling.verdict = Verdict::Warn;
@@ -144,7 +144,7 @@ pub(crate) fn votes(seat: &Seat) -> bool {
 }
 
 /// The warning for a promotion that an upgrade to 3.6 would lose.
-pub(crate) fn promotion_mark(scene: &Scene) -> Option<String> {
+pub(crate) fn promotion_mark(scene: &PlanningContext) -> Option<String> {
     let version = scene.version();
     version.forgets_promotions().then(|| {
         format!("etcd {version} does not write a promotion where 3.6 looks for it: go to 3.5.32 or later before 3.6")

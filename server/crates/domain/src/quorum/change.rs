@@ -48,7 +48,7 @@ pub enum Change {
 /// What the rules say to a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Ruling {
+pub struct QuorumVerdict {
     /// Votes now.
     pub now: Tolerance,
     /// Votes after it (for a restart: while the member is down).
@@ -57,7 +57,7 @@ pub struct Ruling {
     pub refused: Option<String>,
 }
 
-impl Ruling {
+impl QuorumVerdict {
     /// Both sides in words: "3 of 3 alive, can lose 1; after this step 3 of 4 needed, can lose 1".
     pub fn words(&self) -> String {
         self.words_of("after this step")
@@ -110,7 +110,7 @@ impl Roster {
     }
 
     /// Judges `change`.
-    pub fn judge(&self, change: &Change) -> Ruling {
+    pub fn judge(&self, change: &Change) -> QuorumVerdict {
         let now = self.tolerance();
         let (after, refused) = match self.effect(change, now) {
             Ok(after) if !now.has_quorum() => (after, Some(no_quorum(now))),
@@ -118,7 +118,7 @@ impl Roster {
             Ok(after) => (after, None),
             Err(why) => (now, Some(why)),
         };
-        Ruling { now, after, refused }
+        QuorumVerdict { now, after, refused }
     }
 
     /// The votes after `change`, or why it makes no sense at all.

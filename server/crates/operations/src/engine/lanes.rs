@@ -57,13 +57,13 @@ impl Engine {
         });
         let cancelled = self.cancel_ask(&row.id);
         let task = Task { operation: row.id.clone(), cluster: row.cluster.clone(), step, output: sink, cancelled };
-        let (hands, of_task) = (&self.0.hands, &task);
+        let (executor, of_task) = (&self.0.executor, &task);
         let results = join_all(lanes.iter().map(|lane| {
             let work = pick(lane);
             async move {
-                let result = hands.run(of_task, &lane.place, work).await;
+                let result = executor.run(of_task, &lane.place, work).await;
                 if result.as_ref().is_err_and(|error| !matches!(error, OperationError::Cancelled)) {
-                    hands.diagnose(of_task, &lane.place, &lane.diagnose).await;
+                    executor.diagnose(of_task, &lane.place, &lane.diagnose).await;
                 }
                 result
             }

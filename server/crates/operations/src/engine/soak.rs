@@ -4,7 +4,7 @@
 use super::{Engine, parse_plan};
 use crate::{
     error::OperationError,
-    executor::{Executor, Task},
+    executor::{StepExecutor, Task},
     plan::Plan,
 };
 use futures::{FutureExt, future::ready};
@@ -41,7 +41,7 @@ impl Engine {
             // There is nothing left to cancel.
             cancelled: Arc::new(|| ready(false).boxed()),
         };
-        let executor = Executor { planner: self.0.planner.clone(), task };
+        let executor = StepExecutor { planner: self.0.planner.clone(), task };
         let until = tokio::time::Instant::now() + SOAK;
         while tokio::time::Instant::now() < until {
             if let Err(why) = executor.members_agree(cluster, down).await {

@@ -6,7 +6,7 @@ use crate::{
     context::{EngineEvents, Inventory, Planner},
     effect::{ClusterTarget, HostPart, NewCluster, Place, Run, SshKeyWork},
     error::OperationError,
-    executor::{Hands, Task, Work},
+    executor::{Executor, Task, Work},
     plan::Plan,
 };
 use async_trait::async_trait;
@@ -71,7 +71,7 @@ struct NotingHands {
 }
 
 #[async_trait]
-impl Hands for NotingHands {
+impl Executor for NotingHands {
     async fn run(&self, task: &Task, place: &Place, work: Work<'_>) -> Result<(), OperationError> {
         let lane = self.plan.steps[task.step].lanes.iter().find(|l| l.place == *place).expect("a lane of the plan");
         let forward = work.actions == lane.actions.as_slice();
@@ -280,7 +280,7 @@ impl Bench {
     }
 
     fn engine(&self, trouble: Trouble, abort_after: Option<u32>) -> Engine {
-        let hands = NotingHands {
+        let executor = NotingHands {
             plan: self.plan.clone(),
             world: self.world.clone(),
             trouble,
@@ -288,7 +288,7 @@ impl Bench {
             go_on: self.go_on.clone(),
         };
         let events = Arc::new(Listener::default());
-        Engine::with_hands(self.store.clone(), self.planner.clone(), Arc::new(hands), events, abort_after, dies)
+        Engine::with_executor(self.store.clone(), self.planner.clone(), Arc::new(executor), events, abort_after, dies)
     }
 
     /// Lets a fresh engine (a console that was just started) work until it rests or dies.

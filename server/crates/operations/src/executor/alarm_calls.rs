@@ -1,6 +1,6 @@
 //! Clears the alarms of a restored cluster that is not open to clients yet.
 
-use super::Executor;
+use super::StepExecutor;
 use crate::{
     effect::{ClusterTarget, Place},
     error::OperationError,
@@ -15,7 +15,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// A connection to a member, and the member's name.
 type Member<'a> = (&'a str, MemberClient);
 
-impl Executor {
+impl StepExecutor {
     /// See [`crate::effect::Effect::ClearAlarms`].
     pub(super) async fn clear_alarms(
         &self,

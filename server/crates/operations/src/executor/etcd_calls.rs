@@ -1,7 +1,7 @@
 //! The executor's other requests to etcd: agreement and the canary. Invariant: every call names one member and has a
 //! deadline.
 
-use super::Executor;
+use super::StepExecutor;
 use crate::{
     effect::{ClusterTarget, MemberTarget, Place},
     error::OperationError,
@@ -14,7 +14,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// For a member's word on whether it leads: an outage has begun, and nothing but its length depends on the answer.
 const GLANCE: Duration = Duration::from_secs(1);
 
-impl Executor {
+impl StepExecutor {
     /// Whether exactly the planned members are in the cluster, have started, and all but `down` follow one leader; the
     /// error says what is missing.
     pub async fn members_agree(&self, cluster: &ClusterTarget, down: &[String]) -> Result<(), String> {

@@ -1,7 +1,7 @@
 //! Long commands: jobs that outlive the connection. Invariant: a job is known by its unit's name and result file, so that a second call
 //! after a crash finds the first one's work; whether it was read or passed over, nothing of one that ended stays on the host.
 
-use super::{Executor, accept, printed, seconds};
+use super::{StepExecutor, accept, printed, seconds};
 use crate::{
     effect::{Action, Effect, Place, Run},
     error::OperationError,
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// How long after its deadline a job has ended for sure: it is asked to, and killed ten seconds later.
 const ENDS_WITHIN: Duration = Duration::from_secs(15);
 
-impl Executor {
+impl StepExecutor {
     /// Begins a job, or finds the one that an earlier call began, and waits for its end.
     pub(super) async fn job(&self, place: &Place, run: &Run, number: usize) -> Result<(), OperationError> {
         let (name, host) = self.host(place).await?;

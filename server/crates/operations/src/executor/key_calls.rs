@@ -7,7 +7,7 @@ mod file;
 mod send;
 mod tally;
 
-use super::Executor;
+use super::StepExecutor;
 use crate::{
     effect::{ClusterTarget, FileOf, KeysCall, Place},
     error::OperationError,
@@ -52,14 +52,14 @@ impl From<Halt> for OperationError {
 
 /// One step's work on the keys of a cluster.
 struct Work<'a> {
-    executor: &'a Executor,
+    executor: &'a StepExecutor,
     place: &'a Place,
     cluster: &'a ClusterTarget,
     client: Option<MemberClient>,
     tally: Tally,
 }
 
-impl Executor {
+impl StepExecutor {
     /// Does a piece of work, or finds that it is done.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 //! quorum are asked; a request whose answer was lost is never repeated without looking; done is what the confirmed list
 //! shows.
 
-use super::{Executor, SAID_EVERY};
+use super::{SAID_EVERY, StepExecutor};
 use crate::{
     effect::{ClusterTarget, MemberCall, MemberRef, MemberTarget, Place},
     error::OperationError,
@@ -17,7 +17,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// Between a refusal that passes and the next try.
 const PAUSE: Duration = Duration::from_millis(250);
 
-impl Executor {
+impl StepExecutor {
     /// Carries `call` through, or finds that it is done.
     ///
     /// # Errors

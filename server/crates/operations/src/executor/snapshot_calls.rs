@@ -1,7 +1,7 @@
 //! Snapshots on their way between vault, console and hosts. Invariant: what a host gets has the SHA-256 that was reviewed;
 //! the console's own file is one an operation, however many hosts ask for it at once.
 
-use super::Executor;
+use super::StepExecutor;
 use crate::{
     effect::{ClusterTarget, Place, SnapshotRef, SnapshotWork},
     error::OperationError,
@@ -23,7 +23,7 @@ static FETCHING: Mutex<()> = Mutex::const_new(());
 /// Left free on the console's disk, where its own database lies.
 const SLACK: u64 = 64 << 20;
 
-impl Executor {
+impl StepExecutor {
     /// Carries out `work` at `place`.
     ///
     /// # Errors

@@ -4,8 +4,8 @@ use crate::{
     context::Planner,
     error::PlanError,
     membership::{
-        self, Scene,
-        join::{self, Joining, Wish},
+        self, PlanningContext,
+        join::{self, JoinRequest, Joining},
     },
     plan::Plan,
     provision::login,
@@ -23,12 +23,12 @@ pub(super) async fn plan(planner: &Planner, mut params: AddMemberParams) -> Resu
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     super::token(planner, &mut params.token)?;
     if scene.seen.is_err() {
         return super::done(KIND, &scene, "Add a member".into(), &params);
     }
-    let wish = Wish {
+    let wish = JoinRequest {
         members: &mut params.members,
         source: params.source.clone(),
         download_url: &mut params.download_url,
@@ -39,7 +39,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AddMemberParams) -> Resu
     compose(&scene, &params, &joining)
 }
 
-fn compose(scene: &Scene, params: &AddMemberParams, joining: &Joining) -> Result<Plan, PlanError> {
+fn compose(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining) -> Result<Plan, PlanError> {
     let names: Vec<&str> = params.members.iter().map(|m| m.name.as_str()).collect();
     let mut plan = super::done(KIND, scene, format!("{}: add {}", scene.record.name, names.join(", ")), params)?;
     let advice = "Choose Replace for a member that is down, or bring it back; promote or remove a learner first";
@@ -76,7 +76,7 @@ fn compose(scene: &Scene, params: &AddMemberParams, joining: &Joining) -> Result
     Ok(plan)
 }
 
-fn warnings(scene: &Scene, params: &AddMemberParams, joining: &Joining) -> Vec<String> {
+fn warnings(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining) -> Vec<String> {
     let mut warnings = joining.warnings().to_vec();
     if params.leave_as_learner {
         warnings.push("A learner has no vote and serves no clients; it can be promoted later.".into());
@@ -94,7 +94,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::membership::{join::tests::joining, sample};
 
-    fn plan_of(scene: &Scene, edit: impl FnOnce(&mut AddMemberParams)) -> Plan {
+    fn plan_of(scene: &PlanningContext, edit: impl FnOnce(&mut AddMemberParams)) -> Plan {
         let joining = joining(scene, &[4], &[]);
         let mut params = AddMemberParams::new(scene.record.id.clone(), joining.hosts().iter().map(|h| h.id.clone()));
         params.members[0].name = "lab4".into();

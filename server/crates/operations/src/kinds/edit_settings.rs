@@ -5,7 +5,7 @@ use crate::{
     context::Planner,
     effect::ClusterUpdate,
     error::PlanError,
-    membership::{self, Scene},
+    membership::{self, PlanningContext},
     plan::{Lane, Plan, Step},
     steps::Part,
 };
@@ -22,12 +22,12 @@ pub(super) async fn plan(planner: &Planner, mut params: SettingsParams) -> Resul
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     super::token(planner, &mut params.token)?;
     compose(&scene, &params)
 }
 
-fn compose(scene: &Scene, params: &SettingsParams) -> Result<Plan, PlanError> {
+fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, PlanError> {
     for (seat, conf) in scene.seats.iter().filter_map(|seat| Some((seat, seat.conf.as_deref()?))) {
         let checked = params.settings.check_times_of(&seat.name(), conf);
         checked.map_err(|error| PlanError::Invalid(vec![error]))?;
@@ -88,7 +88,7 @@ pub(crate) mod tests {
         plan_of(&sample::scene(3, &[]))
     }
 
-    fn plan_of(scene: &Scene) -> Plan {
+    fn plan_of(scene: &PlanningContext) -> Plan {
         let params = SettingsParams {
             cluster: scene.record.id.clone(),
             settings: ClusterSettings { quota: Some(Wide(4 << 30)), ..ClusterSettings::default() },

@@ -4,7 +4,7 @@ use crate::{
     context::Planner,
     effect::MemberCall,
     error::PlanError,
-    membership::{self, Scene},
+    membership::{self, PlanningContext},
     plan::Plan,
 };
 use quorate_domain::{membership::MemberParams, operation::OperationKind, quorum::Change};
@@ -12,11 +12,11 @@ use quorate_domain::{membership::MemberParams, operation::OperationKind, quorum:
 const KIND: OperationKind = OperationKind::MoveLeader;
 
 pub(super) async fn plan(planner: &Planner, params: MemberParams) -> Result<Plan, PlanError> {
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     compose(&scene, params)
 }
 
-fn compose(scene: &Scene, mut params: MemberParams) -> Result<Plan, PlanError> {
+fn compose(scene: &PlanningContext, mut params: MemberParams) -> Result<Plan, PlanError> {
     // A single voter has nobody to hand over to: asked of itself, the rules say so.
     let proposed = scene.roster.leader.map(|leader| scene.roster.next_leader(leader).map_or(leader, |m| m.id));
     params.member = params.member.or(proposed);

@@ -4,7 +4,7 @@ use crate::{
     context::Planner,
     effect::MemberCall,
     error::PlanError,
-    membership::{self, Scene},
+    membership::{self, PlanningContext},
     plan::Plan,
 };
 use quorate_domain::{
@@ -16,11 +16,11 @@ use quorate_domain::{
 const KIND: OperationKind = OperationKind::PromoteMember;
 
 pub(super) async fn plan(planner: &Planner, params: MemberParams) -> Result<Plan, PlanError> {
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     compose(&scene, &params)
 }
 
-fn compose(scene: &Scene, params: &MemberParams) -> Result<Plan, PlanError> {
+fn compose(scene: &PlanningContext, params: &MemberParams) -> Result<Plan, PlanError> {
     let Some(id) = params.member else {
         return Err(PlanError::field("member", "Choose the learner that gets a vote"));
     };

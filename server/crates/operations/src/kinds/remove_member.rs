@@ -5,7 +5,7 @@ use crate::{
     context::Planner,
     effect::{Action, ClusterUpdate, Effect, HostPart, MemberCall},
     error::PlanError,
-    membership::{self, Scene, Seat},
+    membership::{self, PlanningContext, Seat},
     plan::{Lane, Plan, Step},
     steps::{Part, service},
 };
@@ -26,7 +26,7 @@ use std::{collections::BTreeMap, time::Duration};
 const KIND: OperationKind = OperationKind::RemoveMember;
 
 pub(super) async fn plan(planner: &Planner, mut params: RemoveMemberParams) -> Result<Plan, PlanError> {
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     super::token(planner, &mut params.token)?;
     let clients = match scene.seat("member", params.member)? {
         Some(seat) => clients_of(&scene, &[seat]).await,
@@ -35,7 +35,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RemoveMemberParams) -> R
     compose(&scene, &params, &clients)
 }
 
-fn compose(scene: &Scene, params: &RemoveMemberParams, clients: &[String]) -> Result<Plan, PlanError> {
+fn compose(scene: &PlanningContext, params: &RemoveMemberParams, clients: &[String]) -> Result<Plan, PlanError> {
     let Some(seat) = scene.seat("member", params.member)? else {
         return super::done(KIND, scene, "Remove a member".into(), params);
     };
@@ -44,7 +44,13 @@ fn compose(scene: &Scene, params: &RemoveMemberParams, clients: &[String]) -> Re
 }
 
 /// Fills in a plan by which `leaving` leave, one after another in this order; `clients` says who is connected to them.
-pub(super) fn leave(mut plan: Plan, scene: &Scene, leaving: &[&Seat], token: &str, clients: &[String]) -> Plan {
+pub(super) fn leave(
+    mut plan: Plan,
+    scene: &PlanningContext,
+    leaving: &[&Seat],
+    token: &str,
+    clients: &[String],
+) -> Plan {
     let gone: Vec<MemberId> = leaving.iter().map(|seat| seat.listed.id).collect();
     plan.checks.extend(rulings(scene, leaving, "Bring the others back first, or add a member before").0);
     plan.checks.extend(leaving.iter().filter_map(|seat| host_check(seat)));
@@ -67,7 +73,7 @@ pub(super) fn leave(mut plan: Plan, scene: &Scene, leaving: &[&Seat], token: &st
 }
 
 /// What the rules say to each removal, as those before leave the cluster, and who is left after all of them.
-pub(super) fn rulings(scene: &Scene, leaving: &[&Seat], advice: &str) -> (Vec<Check>, Roster) {
+pub(super) fn rulings(scene: &PlanningContext, leaving: &[&Seat], advice: &str) -> (Vec<Check>, Roster) {
     let mut roster = scene.roster.clone();
     let rule = |seat: &&Seat| {
         let check = membership::ruling(&roster, &seat.name(), &Change::Remove(seat.listed.id), advice);
@@ -88,7 +94,7 @@ pub(super) struct Removal {
 
 /// Removes each of `leaving` (the leader hands over before), notes it, and lays to rest the hosts that are reached; what
 /// is to be done on the others stays open until they are back.
-pub(super) fn removal(scene: &Scene, leaving: &[&Seat], token: &str) -> Removal {
+pub(super) fn removal(scene: &PlanningContext, leaving: &[&Seat], token: &str) -> Removal {
     let target = scene.target();
     let mut steps = Vec::new();
     let mut point_of_no_return = None;
@@ -137,7 +143,7 @@ pub(super) fn removal(scene: &Scene, leaving: &[&Seat], token: &str) -> Removal 
 }
 
 /// A removed member exits by itself, and its unit would revive it for ever.
-fn rest_lane(scene: &Scene, seat: &Seat, token: &str) -> Option<Lane> {
+fn rest_lane(scene: &PlanningContext, seat: &Seat, token: &str) -> Option<Lane> {
     let record = seat.rests()?;
     let unit = &record.layout.unit;
     let mut part = service::lay_to_rest(unit, &record.data_dir, token);
@@ -146,7 +152,7 @@ fn rest_lane(scene: &Scene, seat: &Seat, token: &str) -> Option<Lane> {
 }
 
 /// What is to be done on its host, now or once that is back; none when nobody knows its host.
-fn host_part(scene: &Scene, seat: &Seat, token: &str) -> Option<HostPart> {
+fn host_part(scene: &PlanningContext, seat: &Seat, token: &str) -> Option<HostPart> {
     let record = seat.record.as_ref().filter(|record| record.can_rest().is_ok())?;
     let host = seat.host.as_ref()?;
     Some(HostPart {
@@ -179,7 +185,7 @@ fn host_check(seat: &Seat) -> Option<Check> {
     Some(Check::new("contact", seat.name(), Verdict::Warn, why, advice))
 }
 
-fn warnings(scene: &Scene, leaving: &[&Seat], gone: &[MemberId], clients: &[String]) -> Vec<String> {
+fn warnings(scene: &PlanningContext, leaving: &[&Seat], gone: &[MemberId], clients: &[String]) -> Vec<String> {
     let voters = leaving.iter().filter(|seat| membership::votes(seat)).count();
     let mut warnings = Vec::new();
     if voters > 0 {
@@ -191,7 +197,7 @@ fn warnings(scene: &Scene, leaving: &[&Seat], gone: &[MemberId], clients: &[Stri
 }
 
 /// A sentence about who is connected to each of `leaving`, where somebody is.
-pub(super) async fn clients_of(scene: &Scene, leaving: &[&Seat]) -> Vec<String> {
+pub(super) async fn clients_of(scene: &PlanningContext, leaving: &[&Seat]) -> Vec<String> {
     let found = join_all(leaving.iter().map(|seat| clients(scene, seat))).await;
     let said = |(seat, clients): (&&Seat, Vec<String>)| {
         (!clients.is_empty()).then(|| format!("Connected to {} right now: {}", seat.name(), clients.join(", ")))
@@ -200,7 +206,7 @@ pub(super) async fn clients_of(scene: &Scene, leaving: &[&Seat]) -> Vec<String> 
 }
 
 /// Who is connected to the client port of a member, other than members: `address (2 connections)`.
-async fn clients(scene: &Scene, seat: &Seat) -> Vec<String> {
+async fn clients(scene: &PlanningContext, seat: &Seat) -> Vec<String> {
     let Some(host) = &seat.connection else { return Vec::new() };
     let Ok((_, port)) = split_url(&seat.member().client_url) else { return Vec::new() };
     let filter = format!("( sport = :{port} )");
@@ -240,7 +246,7 @@ pub(crate) mod tests {
         assert_eq!(connected(text, &["10.77.0.11".into()]), ["10.1.1.9 (1 connection)", "10.77.0.1 (2 connections)"]);
     }
 
-    fn plan_of(scene: &Scene, id: u64) -> Plan {
+    fn plan_of(scene: &PlanningContext, id: u64) -> Plan {
         let params = RemoveMemberParams {
             cluster: scene.record.id.clone(),
             member: MemberId(id),

@@ -7,8 +7,8 @@ use crate::{
     context::Planner,
     error::PlanError,
     membership::{
-        self, Scene, Seat,
-        join::{self, Joining, Wish},
+        self, PlanningContext, Seat,
+        join::{self, JoinRequest, Joining},
     },
     plan::Plan,
     provision::login,
@@ -30,13 +30,13 @@ pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> 
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     super::token(planner, &mut params.token)?;
     let Some(seat) = scene.seat("member", params.member)? else {
         return super::done(KIND, &scene, "Replace a member".into(), &params);
     };
     let leaving = leaving(&scene, seat);
-    let wish = Wish {
+    let wish = JoinRequest {
         members: &mut members,
         source: params.source.clone(),
         download_url: &mut params.download_url,
@@ -49,7 +49,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> 
 }
 
 fn compose(
-    scene: &Scene,
+    scene: &PlanningContext,
     params: &ReplaceMemberParams,
     seat: &Seat,
     leaving: &[&Seat],
@@ -110,7 +110,7 @@ fn compose(
 }
 
 /// The member itself, and before 3.5.30 every other voter that is down.
-fn leaving<'s>(scene: &'s Scene, dead: &'s Seat) -> Vec<&'s Seat> {
+fn leaving<'s>(scene: &'s PlanningContext, dead: &'s Seat) -> Vec<&'s Seat> {
     let also = |seat: &&Seat| {
         scene.roster.adds_need_all
             && seat.standing.role == MemberRole::Voter
@@ -145,7 +145,7 @@ fn death(seat: &Seat, corrupt: bool) -> Check {
 }
 
 /// The rules asked for each removal after the one before it, and for the learner at the end.
-fn rulings(scene: &Scene, leaving: &[&Seat]) -> Vec<Check> {
+fn rulings(scene: &PlanningContext, leaving: &[&Seat]) -> Vec<Check> {
     let advice = "Bring members back first";
     let (mut checks, left) = remove_member::rulings(scene, leaving, advice);
     checks.push(membership::ruling(&left, "", &Change::AddLearner, advice));
@@ -161,7 +161,7 @@ pub(crate) mod tests {
     };
     use quorate_domain::install::{BinarySource, InstallMember};
 
-    fn plan_of(scene: &Scene, dead: usize, by: u8) -> Plan {
+    fn plan_of(scene: &PlanningContext, dead: usize, by: u8) -> Plan {
         let seat = &scene.seats[dead];
         let leaving = leaving(scene, seat);
         let joining = joining(scene, &[by], &leaving);

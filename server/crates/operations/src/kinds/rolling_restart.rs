@@ -4,7 +4,7 @@
 use crate::{
     context::Planner,
     error::PlanError,
-    membership::{self, Scene},
+    membership::{self, PlanningContext},
     plan::Plan,
 };
 use quorate_domain::{
@@ -16,11 +16,11 @@ use quorate_domain::{
 const KIND: OperationKind = OperationKind::RollingRestart;
 
 pub(super) async fn plan(planner: &Planner, params: RestartParams) -> Result<Plan, PlanError> {
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     compose(&scene, &params)
 }
 
-fn compose(scene: &Scene, params: &RestartParams) -> Result<Plan, PlanError> {
+fn compose(scene: &PlanningContext, params: &RestartParams) -> Result<Plan, PlanError> {
     for id in &params.members {
         scene.seat("members", *id)?;
     }

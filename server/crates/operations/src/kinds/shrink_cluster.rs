@@ -5,7 +5,7 @@ use super::remove_member;
 use crate::{
     context::Planner,
     error::PlanError,
-    membership::{Scene, Seat},
+    membership::{PlanningContext, Seat},
     plan::Plan,
 };
 use quorate_domain::{membership::ShrinkParams, operation::OperationKind, words::counted};
@@ -13,14 +13,19 @@ use quorate_domain::{membership::ShrinkParams, operation::OperationKind, words::
 const KIND: OperationKind = OperationKind::ShrinkCluster;
 
 pub(super) async fn plan(planner: &Planner, mut params: ShrinkParams) -> Result<Plan, PlanError> {
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     super::token(planner, &mut params.token)?;
     let leaving = leaving(&scene, &mut params)?;
     let clients = remove_member::clients_of(&scene, &leaving).await;
     compose(&scene, &params, &leaving, &clients)
 }
 
-fn compose(scene: &Scene, params: &ShrinkParams, leaving: &[&Seat], clients: &[String]) -> Result<Plan, PlanError> {
+fn compose(
+    scene: &PlanningContext,
+    params: &ShrinkParams,
+    leaving: &[&Seat],
+    clients: &[String],
+) -> Result<Plan, PlanError> {
     let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
     let voters = counted(u64::from(params.voters), "voter");
     let title = format!("{}: shrink to {voters}, without {}", scene.record.name, names.join(", "));
@@ -36,7 +41,7 @@ fn compose(scene: &Scene, params: &ShrinkParams, leaving: &[&Seat], clients: &[S
 ///
 /// # Errors
 /// Not fewer voters than there are, or none at all.
-fn leaving<'s>(scene: &'s Scene, params: &mut ShrinkParams) -> Result<Vec<&'s Seat>, PlanError> {
+fn leaving<'s>(scene: &'s PlanningContext, params: &mut ShrinkParams) -> Result<Vec<&'s Seat>, PlanError> {
     if scene.seen.is_err() {
         return Ok(Vec::new());
     }
@@ -60,7 +65,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
 
-    fn plan_of(scene: &Scene, voters: u32) -> Result<Plan, PlanError> {
+    fn plan_of(scene: &PlanningContext, voters: u32) -> Result<Plan, PlanError> {
         let mut params = ShrinkParams { cluster: scene.record.id.clone(), voters, token: "20261125-ab12cd34".into() };
         let leaving = leaving(scene, &mut params)?;
         compose(scene, &params, &leaving, &[])

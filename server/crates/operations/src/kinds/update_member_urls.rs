@@ -11,7 +11,7 @@ use crate::{
     context::Planner,
     effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTED, MemberCall, MemberRef, Place},
     error::PlanError,
-    membership::{self, Scene, Seat},
+    membership::{self, PlanningContext, Seat},
     plan::{Lane, Plan, Step},
     steps::{Part, begun},
 };
@@ -29,7 +29,7 @@ use ways::Ways;
 const KIND: OperationKind = OperationKind::UpdateMemberUrls;
 
 pub(super) async fn plan(planner: &Planner, mut params: UpdateUrlsParams) -> Result<Plan, PlanError> {
-    let scene = Scene::look(planner, &params.cluster).await?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
     super::token(planner, &mut params.token)?;
     complete(&scene, &mut params)?;
     let ways = match scene.seat("member", params.member)? {
@@ -40,7 +40,7 @@ pub(super) async fn plan(planner: &Planner, mut params: UpdateUrlsParams) -> Res
 }
 
 /// Fills in the URLs that stay, and judges the others.
-fn complete(scene: &Scene, params: &mut UpdateUrlsParams) -> Result<(), PlanError> {
+fn complete(scene: &PlanningContext, params: &mut UpdateUrlsParams) -> Result<(), PlanError> {
     let Some(seat) = scene.seat("member", params.member)? else { return Ok(()) };
     let MemberRef { peer_url, client_url, .. } = seat.member();
     params.complete(&peer_url, &client_url);
@@ -52,7 +52,7 @@ fn complete(scene: &Scene, params: &mut UpdateUrlsParams) -> Result<(), PlanErro
     if errors.is_empty() { Ok(()) } else { Err(PlanError::Invalid(errors)) }
 }
 
-fn compose(scene: &Scene, params: &UpdateUrlsParams, ways: Ways) -> Result<Plan, PlanError> {
+fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Result<Plan, PlanError> {
     let Some(seat) = scene.seat("member", params.member)? else {
         return super::done(self, scene, "Change addresses of a member".into(), params);
     };
@@ -110,7 +110,7 @@ struct Moving<'p> {
 }
 
 impl<'p> Moving<'p> {
-    fn of(scene: &Scene, seat: &'p Seat, params: &'p UpdateUrlsParams) -> Self {
+    fn of(scene: &PlanningContext, seat: &'p Seat, params: &'p UpdateUrlsParams) -> Self {
         let (who, before) = (seat.member(), scene.target());
         let (mut after, mut both) = (before.clone(), before.clone());
         for member in after.members.iter_mut().filter(|m| m.name == who.name) {
@@ -131,17 +131,17 @@ impl<'p> Moving<'p> {
     }
 
     /// `initial-cluster` in the end.
-    fn initial_cluster(&self, scene: &Scene) -> String {
+    fn initial_cluster(&self, scene: &PlanningContext) -> String {
         let new = [(self.who.name.clone(), self.params.peer_url.clone())];
         membership::initial_cluster(scene, &[self.seat.listed.id], &new)
     }
 
     /// Who need not answer after the restart: this member does, even if it was down because nobody found it.
-    fn down_after(&self, scene: &Scene) -> Vec<String> {
+    fn down_after(&self, scene: &PlanningContext) -> Vec<String> {
         scene.down().into_iter().filter(|name| *name != self.who.name).collect()
     }
 
-    fn checks(&self, scene: &Scene) -> Vec<Check> {
+    fn checks(&self, scene: &PlanningContext) -> Vec<Check> {
         let (mut checks, listed) = (Vec::new(), &self.seat.listed);
         for (moves, what, urls) in
             [(self.peer(), "peer", &listed.peer_urls), (self.client(), "client", &listed.client_urls)]
@@ -169,7 +169,7 @@ impl<'p> Moving<'p> {
     ///
     /// # Errors
     /// Its file cannot be written, in words.
-    fn steps(&self, scene: &Scene) -> Result<Vec<Step>, String> {
+    fn steps(&self, scene: &PlanningContext) -> Result<Vec<Step>, String> {
         self.seat.reached.clone()?;
         let place = self.seat.place().ok_or("the console does not know its host")?;
         let conf = self.seat.conf.as_deref().ok_or("there is no etcd.conf there")?;
@@ -184,7 +184,7 @@ impl<'p> Moving<'p> {
         Ok(steps)
     }
 
-    fn settings(&self, scene: &Scene, conf: &str) -> Result<Vec<(&'static str, Setting)>, String> {
+    fn settings(&self, scene: &PlanningContext, conf: &str) -> Result<Vec<(&'static str, Setting)>, String> {
         let listen = |key: &str, from: &str, to: &str| {
             let present = setting(conf, key).ok_or_else(|| format!("{key} is not set in its etcd.conf"))?;
             listen_urls(present, from, to).map(Setting::Text)
@@ -210,7 +210,7 @@ impl<'p> Moving<'p> {
     }
 
     /// The leader hands over, and etcd is told.
-    fn told(&self, scene: &Scene) -> Vec<Step> {
+    fn told(&self, scene: &PlanningContext) -> Vec<Step> {
         let (who, mut steps) = (&self.who, Vec::new());
         if scene.roster.leader == Some(self.seat.listed.id) && scene.voters() > 1 {
             let title = format!("Another voter takes the lead from {}", who.name);
@@ -228,7 +228,7 @@ impl<'p> Moving<'p> {
 
     /// Writes the file. Undo needs more than the file: etcd lists the old URL again before the member comes back at it, and it
     /// comes back by a restart only if it was restarted, because a needless one could stop writes.
-    fn written(&self, scene: &Scene, place: Place, file: Part) -> Step {
+    fn written(&self, scene: &PlanningContext, place: Place, file: Part) -> Step {
         let (note, never) = begun(&self.params.token, "write_urls");
         let (restart_note, never_restarted) = begun(&self.params.token, "restart_urls");
         let listed = self.peer().then(|| self.update(&self.both, &self.who.peer_url));
@@ -252,14 +252,14 @@ impl<'p> Moving<'p> {
         Step::of("write_urls", format!("Write the addresses into etcd.conf of {}", self.who.name), vec![lane])
     }
 
-    fn restarted(&self, scene: &Scene, place: Place) -> Step {
+    fn restarted(&self, scene: &PlanningContext, place: Place) -> Step {
         let mut actions = membership::before_restart(&self.both, self.seat, self.outage);
         actions.extend(begun(&self.params.token, "restart_urls").0.actions);
         actions.extend(membership::restarted(&self.after, &self.down_after(scene), self.seat));
         membership::restart_of(self.seat, place, actions)
     }
 
-    fn records(&self, scene: &Scene) -> Vec<ClusterMemberRecord> {
+    fn records(&self, scene: &PlanningContext) -> Vec<ClusterMemberRecord> {
         let mut records = scene.records_without(&[]);
         for record in records.iter_mut().filter(|record| record.name == self.who.name) {
             record.peer_url.clone_from(&self.params.peer_url);

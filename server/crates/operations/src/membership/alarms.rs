@@ -2,7 +2,7 @@
 //! is cleared is no step of a change that is let through. Under CORRUPT that is every write, and no change of members: those go by raft
 //! alone (`server/etcdserver/apply/corrupt.go`).
 
-use super::{Scene, agree};
+use super::{PlanningContext, agree};
 use crate::{
     effect::ClusterTarget,
     observe::Observed,
@@ -40,7 +40,7 @@ pub(super) fn check(seen: &Observed) -> Check {
 }
 
 /// Whether alarms are raised, and all of them are such.
-pub(crate) fn only_alarms(scene: &Scene, such: impl Fn(&Alarm) -> bool) -> bool {
+pub(crate) fn only_alarms(scene: &PlanningContext, such: impl Fn(&Alarm) -> bool) -> bool {
     let alarms = scene.seen.as_ref().map_or_else(|_| Vec::new(), raised);
     !alarms.is_empty() && alarms.iter().all(such)
 }

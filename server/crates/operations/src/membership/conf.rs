@@ -2,7 +2,7 @@
 //! file that is not understood, or a host that is not reached, is said and left alone, because the setting only counts when
 //! a member's data is lost.
 
-use super::{Scene, Seat};
+use super::{PlanningContext, Seat};
 use crate::{
     effect::Place,
     plan::{Lane, Step},
@@ -15,7 +15,7 @@ use quorate_domain::{
 };
 
 /// `initial-cluster` for the members that stay and those that come: `name=peer URL` by commas, in the order that people know.
-pub(crate) fn initial_cluster(scene: &Scene, without: &[MemberId], new: &[(String, String)]) -> String {
+pub(crate) fn initial_cluster(scene: &PlanningContext, without: &[MemberId], new: &[(String, String)]) -> String {
     let old = scene.staying(without).map(|seat| (seat.name(), seat.member().peer_url));
     let mut all: Vec<(String, String)> = old.collect();
     all.extend(new.iter().cloned());
@@ -24,7 +24,7 @@ pub(crate) fn initial_cluster(scene: &Scene, without: &[MemberId], new: &[(Strin
 }
 
 /// What clients use from then on, as `--endpoints` takes it. Learners serve no clients.
-pub(crate) fn endpoints(scene: &Scene, without: &[MemberId], new: &[String]) -> String {
+pub(crate) fn endpoints(scene: &PlanningContext, without: &[MemberId], new: &[String]) -> String {
     let serving = scene.staying(without).filter(|seat| super::votes(seat));
     let mut urls: Vec<String> = serving.map(|seat| seat.member().client_url).collect();
     urls.extend(new.iter().cloned());
@@ -34,7 +34,7 @@ pub(crate) fn endpoints(scene: &Scene, without: &[MemberId], new: &[String]) -> 
 /// A lane for each member that stays whose etcd.conf says something else, and what is to be said of the others; the hosts
 /// that are written to.
 pub(crate) fn update_others(
-    scene: &Scene,
+    scene: &PlanningContext,
     without: &[MemberId],
     wanted: &str,
     token: &str,

@@ -1,7 +1,7 @@
 //! Which registered host a member's URLs lead to, and which one no member has any more. Invariant: an address that every host has says
 //! nothing of any.
 
-use super::Scene;
+use super::PlanningContext;
 use quorate_domain::{
     host::HostSummary,
     names::{is_loopback, split_url},
@@ -24,7 +24,7 @@ pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&
 
 /// Lets a host go that the console has down for a member which the cluster does not list any more: somebody removed it with etcdctl, or a
 /// removal was handed over halfway. Else that host could never join again. What lies on it is looked at like anybody's.
-pub(super) fn let_go(scene: &Scene, host: &mut HostSummary) {
+pub(super) fn let_go(scene: &PlanningContext, host: &mut HostSummary) {
     let carries = scene.seats.iter().any(|seat| seat.host.as_ref().is_some_and(|of| of.id == host.id));
     if scene.seen.is_ok() && !carries && host.cluster.as_ref() == Some(&scene.record.id) {
         host.cluster = None;
@@ -41,7 +41,7 @@ mod tests {
     fn a_host_whose_member_somebody_else_removed_may_join_again() {
         let mut scene = sample::scene(3, &[]);
         let (own, host) = (scene.record.id.clone(), scene.seats[2].host.clone().expect("a host"));
-        let free = |scene: &Scene, of: &ClusterId| {
+        let free = |scene: &PlanningContext, of: &ClusterId| {
             let mut host = HostSummary { cluster: Some(of.clone()), ..host.clone() };
             let_go(scene, &mut host);
             host.cluster.is_none()

@@ -4,7 +4,7 @@
 
 mod conf;
 
-use super::{Scene, Seat, hosts::let_go, initial_cluster};
+use super::{PlanningContext, Seat, hosts::let_go, initial_cluster};
 use crate::{
     context::Planner,
     effect::{ClusterTarget, ClusterUpdate, Effect, MemberCall, MemberRef, MemberTarget},
@@ -27,7 +27,7 @@ use quorate_domain::{
 use quorate_remote::ports;
 
 /// What is wished for.
-pub(crate) struct Wish<'a> {
+pub(crate) struct JoinRequest<'a> {
     /// The new members; names and addresses are filled in.
     pub members: &'a mut Vec<InstallMember>,
     /// Where binaries come from.
@@ -57,7 +57,11 @@ pub(crate) struct Joining {
 ///
 /// # Errors
 /// Wishes that cannot be right.
-pub(crate) async fn look(planner: &Planner, scene: &Scene, wish: Wish<'_>) -> Result<Joining, PlanError> {
+pub(crate) async fn look(
+    planner: &Planner,
+    scene: &PlanningContext,
+    wish: JoinRequest<'_>,
+) -> Result<Joining, PlanError> {
     if wish.download_url.is_empty() {
         *wish.download_url = planner.inventory.download_url();
     }
@@ -100,7 +104,7 @@ fn vacate(host: &mut HostSummary, seen: &mut Surveyed, leaving: &[&Seat], params
 }
 
 /// The wish as the parameters of an install of these hosts with the cluster's properties.
-fn params(scene: &Scene, wish: &Wish<'_>) -> InstallParams {
+fn params(scene: &PlanningContext, wish: &JoinRequest<'_>) -> InstallParams {
     let record = &scene.record;
     let (client_port, peer_port) = scene.ports();
     // Nobody saw that of a member that was down when its cluster was adopted.
@@ -119,7 +123,7 @@ fn params(scene: &Scene, wish: &Wish<'_>) -> InstallParams {
 }
 
 /// Names and addresses are nobody else's.
-fn names_are_free(scene: &Scene, members: &[InstallMember], without: &[MemberId]) -> Result<(), PlanError> {
+fn names_are_free(scene: &PlanningContext, members: &[InstallMember], without: &[MemberId]) -> Result<(), PlanError> {
     let errors = check_new_members(members, "");
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
@@ -148,12 +152,12 @@ impl Joining {
         &self.release.warnings
     }
 
-    fn all_hosts(&self, scene: &Scene) -> Vec<HostSummary> {
+    fn all_hosts(&self, scene: &PlanningContext) -> Vec<HostSummary> {
         self.hosts.iter().cloned().chain(scene.staying(&self.without).filter_map(|seat| seat.host.clone())).collect()
     }
 
     /// The peer port between each new member and each that stays, both ways.
-    async fn peers(&self, scene: &Scene) -> Vec<Check> {
+    async fn peers(&self, scene: &PlanningContext) -> Vec<Check> {
         let mut checks = Vec::new();
         for ((host, seen), member) in self.hosts.iter().zip(&self.survey.hosts).zip(&self.params.members) {
             for seat in scene.staying(&self.without) {
@@ -189,7 +193,7 @@ impl Joining {
     }
 
     /// The members that stay and the first `new` of those that come.
-    pub fn target(&self, scene: &Scene, new: usize) -> ClusterTarget {
+    pub fn target(&self, scene: &PlanningContext, new: usize) -> ClusterTarget {
         let mut target = scene.target_without(&self.without);
         target.members.extend(self.params.members.iter().take(new).map(|m| self.target_of(m)));
         target
@@ -201,14 +205,14 @@ impl Joining {
     }
 
     /// `initial-cluster` with the first `new` of those that come.
-    pub fn initial_cluster(&self, scene: &Scene, new: usize) -> String {
+    pub fn initial_cluster(&self, scene: &PlanningContext, new: usize) -> String {
         let new = self.params.members.iter().take(new);
         let new: Vec<(String, String)> = new.map(|m| (m.name.clone(), self.url(m, self.params.peer_port))).collect();
         initial_cluster(scene, &self.without, &new)
     }
 
     /// What the console expects once the first `new` have joined.
-    fn records(&self, scene: &Scene, new: usize) -> Vec<ClusterMemberRecord> {
+    fn records(&self, scene: &PlanningContext, new: usize) -> Vec<ClusterMemberRecord> {
         let mut records = scene.records_without(&self.without);
         let joined = self.params.members.iter().take(new);
         records.extend(joined.map(|m| self.target_of(m).record(&self.params.data_dir)));
@@ -216,7 +220,7 @@ impl Joining {
     }
 
     /// Everything from bare hosts to members; those that stay learners are not promoted.
-    pub fn steps(&self, scene: &Scene, leave_as_learner: bool) -> Vec<Step> {
+    pub fn steps(&self, scene: &PlanningContext, leave_as_learner: bool) -> Vec<Step> {
         let provision = Provision::new(&self.params, &self.hosts, &self.survey, &self.release);
         let mut steps = provision.until_configuration();
         steps.push(provision.step("write_files", "Write etcd.conf, the unit and its drop-in", |site| {
@@ -251,7 +255,7 @@ impl Joining {
     }
 
     /// Tells each new member of those that joined after it; none when one joins alone.
-    fn later_ones(&self, scene: &Scene, provision: &Provision<'_>) -> Option<Step> {
+    fn later_ones(&self, scene: &PlanningContext, provision: &Provision<'_>) -> Option<Step> {
         let all = provision.sites.len();
         let lane = |site: &Site<'_>| {
             let put = Effect::PutFile {
@@ -272,7 +276,7 @@ impl Joining {
 
     /// Before a member is added the console expects it, so that the screen knows its host from the first moment; after it
     /// was taken out again it does not.
-    fn noting(&self, scene: &Scene, i: usize, lane: Lane) -> Lane {
+    fn noting(&self, scene: &PlanningContext, i: usize, lane: Lane) -> Lane {
         let note = |new| ClusterUpdate::members(self.records(scene, new));
         let noted = Part { actions: vec![note(i + 1)], undo: vec![note(i)] };
         let part = noted.then(Part { actions: lane.actions, undo: lane.undo });
@@ -290,13 +294,13 @@ pub(crate) mod tests {
     use quorate_domain::{plan::Verdict, version::Arch};
 
     /// `lab4` … join `scene`, from which `leaving` goes before.
-    pub(crate) fn joining(scene: &Scene, numbers: &[u8], leaving: &[&Seat]) -> Joining {
+    pub(crate) fn joining(scene: &PlanningContext, numbers: &[u8], leaving: &[&Seat]) -> Joining {
         let hosts: Vec<HostSummary> = numbers.iter().map(|n| host(*n)).collect();
         let mut members: Vec<InstallMember> = hosts
             .iter()
             .map(|h| InstallMember { host: h.id.clone(), name: h.name.clone(), address: h.address.clone() })
             .collect();
-        let wish = Wish {
+        let wish = JoinRequest {
             members: &mut members,
             source: BinarySource::Download,
             download_url: &mut "http://mirror".to_owned(),
@@ -354,7 +358,7 @@ pub(crate) mod tests {
     #[test]
     fn only_what_is_laid_to_rest_is_out_of_the_way_on_its_own_host() {
         let mut scene = sample::scene(3, &[]);
-        let failed = |scene: &Scene| -> Vec<String> {
+        let failed = |scene: &PlanningContext| -> Vec<String> {
             let leaving = [&scene.seats[2]];
             let mut new = joining(scene, &[3], &leaving);
             new.hosts[0].cluster = Some(scene.record.id.clone());

@@ -1,6 +1,6 @@
 //! Clusters as plans of tests find them.
 
-use super::{Scene, Seat};
+use super::{PlanningContext, Seat};
 use crate::{
     effect::{ClusterTarget, MemberTarget},
     kinds::install_cluster::tests::host,
@@ -18,7 +18,7 @@ use quorate_etcd::{ListedMember, MemberList, StatusReply};
 use std::collections::BTreeMap;
 
 /// `lab1` … `labN`, all voters, of which `down` neither answer nor have a host that does; the first that is up leads.
-pub(crate) fn scene(size: u8, down: &[u8]) -> Scene {
+pub(crate) fn scene(size: u8, down: &[u8]) -> PlanningContext {
     let seats: Vec<Seat> = (1..=size).map(|n| seat(n, !down.contains(&n))).collect();
     let leader = seats.iter().find(|seat| seat.standing.healthy).map(|seat| seat.listed.id);
     let standing = seats.iter().map(|seat| seat.standing.clone()).collect();
@@ -44,11 +44,11 @@ pub(crate) fn scene(size: u8, down: &[u8]) -> Scene {
         adopted: false,
         access: None,
     };
-    Scene { record, seats, roster, seen: Ok(seen), gone: Vec::new() }
+    PlanningContext { record, seats, roster, seen: Ok(seen), gone: Vec::new() }
 }
 
 /// The same with all up, of which the last is a learner; all say that they run this version.
-pub(crate) fn learner(size: u8, version: &str) -> Scene {
+pub(crate) fn learner(size: u8, version: &str) -> PlanningContext {
     let mut scene = scene(size, &[]);
     if let Some(seat) = scene.seats.last_mut() {
         (seat.listed.is_learner, seat.standing.role) = (true, MemberRole::Learner);

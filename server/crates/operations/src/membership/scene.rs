@@ -29,7 +29,7 @@ use serde_json::Value;
 use std::sync::Arc;
 
 /// A cluster as it is found when a plan is made.
-pub(crate) struct Scene {
+pub(crate) struct PlanningContext {
     /// What the console keeps.
     pub record: ClusterRecord,
     /// The confirmed members, with what is known of each.
@@ -115,7 +115,7 @@ impl Seat {
     }
 }
 
-impl Scene {
+impl PlanningContext {
     /// Looks at the cluster and the hosts of its members.
     ///
     /// # Errors

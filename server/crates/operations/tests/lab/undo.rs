@@ -5,7 +5,7 @@ use futures::{FutureExt, future::ready};
 use quorate_domain::{HostId, OperationId};
 use quorate_operations::{
     effect::{Place, Run},
-    executor::{Hands, Task, Work},
+    executor::{Executor, Task, Work},
     plan::Lane,
     steps::Part,
 };

@@ -4,7 +4,7 @@ use super::{Bench, Trouble, fault_plans, undoable};
 use crate::{
     effect::{Action, ClusterTarget, Condition, Effect},
     error::OperationError,
-    executor::{Hands, Task, Work},
+    executor::{Executor, Task, Work},
     kinds::promote_member,
 };
 use futures::{FutureExt, future::ready};

@@ -5,7 +5,7 @@ use crate::membership::sample;
 use quorate_domain::MemberId;
 
 /// The scene with files as an install leaves them.
-fn configured(mut scene: Scene) -> Scene {
+fn configured(mut scene: PlanningContext) -> PlanningContext {
     let peers = membership::initial_cluster(&scene, &[], &[]);
     for (n, seat) in (1..).zip(&mut scene.seats) {
         let url = |port: u16| format!("http://10.77.0.1{n}:{port}");
@@ -22,7 +22,7 @@ fn configured(mut scene: Scene) -> Scene {
 }
 
 /// The plan by which the member `n` gets these ports; 0 leaves one out.
-fn plan_of(scene: Scene, n: u8, peer: u16, client: u16) -> Result<Plan, PlanError> {
+fn plan_of(scene: PlanningContext, n: u8, peer: u16, client: u16) -> Result<Plan, PlanError> {
     let scene = configured(scene);
     let url = |port| if port == 0 { String::new() } else { format!("http://10.77.0.1{n}:{port}") };
     let mut params = UpdateUrlsParams {

@@ -5,7 +5,7 @@ use crate::{
     context::Planner,
     effect::MemberRef,
     kinds::remove_member,
-    membership::{Scene, Seat},
+    membership::{PlanningContext, Seat},
     provision::client_way,
 };
 use futures::future::join_all;
@@ -31,7 +31,12 @@ pub(super) struct Ways {
 impl Ways {
     /// Looks at the member's host, from the others' hosts, and from here. A host that is not reached says nothing: that its
     /// file cannot be written is a check of its own.
-    pub(super) async fn look(planner: &Planner, scene: &Scene, seat: &Seat, params: &UpdateUrlsParams) -> Self {
+    pub(super) async fn look(
+        planner: &Planner,
+        scene: &PlanningContext,
+        seat: &Seat,
+        params: &UpdateUrlsParams,
+    ) -> Self {
         let (Some(host), Some(connection)) = (&seat.host, &seat.connection) else { return Self::default() };
         let who = seat.member();
         let data_dir = seat.record.as_ref().map_or(USUAL_DATA_DIR, |record| record.data_dir.as_str());

@@ -1,7 +1,7 @@
 //! The etcd.conf of a new member. Invariant: it is that of a member that stays, with all that is one member's own made the new one's:
 //! names and addresses, no log that lies elsewhere, and no discovery service beside the members that it is told of.
 
-use super::{Joining, Scene, Seat};
+use super::{Joining, PlanningContext, Seat};
 use crate::membership::as_existing;
 use quorate_domain::{
     cluster::Scheme,
@@ -12,7 +12,7 @@ use quorate_domain::{
 
 impl Joining {
     /// Whether there is a configuration to take the settings from, and it is understood.
-    pub(super) fn settings(&self, scene: &Scene) -> Option<Check> {
+    pub(super) fn settings(&self, scene: &PlanningContext) -> Option<Check> {
         let why = match (&self.sample, self.params.members.first()) {
             (_, None) => return None,
             (None, _) => "no member's /etc/etcd/etcd.conf can be read".to_owned(),
@@ -32,7 +32,7 @@ impl Joining {
     }
 
     /// A new member of a cluster that speaks TLS, if only among members, needs certificates, which the console does not make yet.
-    pub(super) fn certificates(&self, scene: &Scene) -> Option<Check> {
+    pub(super) fn certificates(&self, scene: &PlanningContext) -> Option<Check> {
         let advice =
             "Add it by hand with certificates of your own authority; the console follows the cluster's own list";
         let why = "not here, because the cluster speaks TLS and the console makes no certificates for new members yet";
@@ -42,12 +42,12 @@ impl Joining {
     }
 
     /// The configuration that the new member `i` starts with.
-    pub(super) fn conf(&self, scene: &Scene, i: usize) -> Result<String, String> {
+    pub(super) fn conf(&self, scene: &PlanningContext, i: usize) -> Result<String, String> {
         self.conf_among(scene, i, i + 1)
     }
 
     /// The configuration of the new member `i` among the first `new` of them: that of another member, with its own name and addresses.
-    pub(super) fn conf_among(&self, scene: &Scene, i: usize, new: usize) -> Result<String, String> {
+    pub(super) fn conf_among(&self, scene: &PlanningContext, i: usize, new: usize) -> Result<String, String> {
         let sample = self.sample.as_deref().ok_or("no member's etcd.conf can be read")?;
         let member = self.target_of(&self.params.members[i]);
         let local = format!("{}://localhost:{}", self.params.scheme.as_str(), self.params.client_port);
