@@ -76,6 +76,10 @@ pub(crate) type ClusterSignal = ArcRwSignal<ClusterView>;
 /// Who wants to hear every message.
 type Listener = (u32, Callback<LiveMessage>);
 
+/// Bounds that a closure needs to be stored in a `Callback`.
+pub(crate) trait Handler: Send + Sync + 'static {}
+impl<T: Send + Sync + 'static> Handler for T {}
+
 /// The tab's one store of live data.
 #[derive(Clone, Copy)]
 pub(crate) struct Live {
@@ -242,8 +246,25 @@ impl Live {
         }
     }
 
-    /// Calls `listener` with every message until the current owner is gone; `Hello` means that some may have been missed.
-    pub(crate) fn listen(self, listener: Callback<LiveMessage>) {
+    /// Keeps data that a page loaded current, until the current owner is dropped.
+    ///
+    /// `apply` receives every message. `reload` runs whenever messages may have been missed: once as soon as the
+    /// stream is open, because the data was loaded before that, and again after every reconnection.
+    pub(crate) fn keep_current(self, reload: impl Fn() + Handler, apply: impl Fn(LiveMessage) + Handler) {
+        let reload = Callback::new(move |()| reload());
+        self.subscribe(move || _ = reload.try_run(()), apply);
+        self.once_connected(reload);
+    }
+
+    /// Like [`Live::keep_current`], for data that exists only in the stream. `reconnected` marks a possible gap.
+    pub(crate) fn subscribe(self, reconnected: impl Fn() + Handler, apply: impl Fn(LiveMessage) + Handler) {
+        self.add_listener(Callback::new(move |message| match message {
+            LiveMessage::Hello { .. } => reconnected(),
+            message => apply(message),
+        }));
+    }
+
+    fn add_listener(self, listener: Callback<LiveMessage>) {
         let mut id = 0;
         self.listeners.update_value(|(next, all)| {
             id = *next;
@@ -255,10 +276,9 @@ impl Live {
         });
     }
 
-    /// Calls `read` once, as soon as the stream is open: no listener hears what changed between the reading of a page's data and then.
-    pub(crate) fn catch_up(self, read: Callback<()>) {
+    fn once_connected(self, run: Callback<()>) {
         Effect::new(move |done: Option<bool>| {
-            done == Some(true) || (self.link() == Link::Live && untrack(|| read.try_run(())).is_some())
+            done == Some(true) || (self.link() == Link::Live && untrack(|| run.try_run(())).is_some())
         });
     }
 

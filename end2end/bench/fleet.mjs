@@ -60,7 +60,7 @@ function page(url, cookie) {
  */
 function stream(url, cookie, counted, heard) {
   return new Promise((resolve, reject) => {
-    const asked = get(`${url}/events`, { agent: new Agent(), headers: { cookie, accept: "text/event-stream" } }, (answer) => {
+    const asked = get(`${url}/events?deltas=true`, { agent: new Agent(), headers: { cookie, accept: "text/event-stream" } }, (answer) => {
       if (answer.statusCode !== 200) return reject(new Error(`events: ${answer.statusCode}`));
       let last = "";
       answer.on("data", (chunk) => {
@@ -249,7 +249,7 @@ try {
     { name: `a new leader, p95 of ${BROWSERS} browsers`, unit: "ms", value: quantile(led, 0.95), goal: 1000, samples: led.length },
     { name: `watched by ${BROWSERS} browsers`, unit: "% core", value: watched, goal: 50 },
     { name: "watched memory", unit: "MB", value: watchedMemory, goal: 200 },
-    { name: "told to all browsers", unit: "MB/s", value: told },
+    { name: "told to all browsers", unit: "MB/s", value: told, goal: 1 },
     ...logins,
     { name: "all silent: page p95", unit: "ms", value: quantile(silentTimes, 0.95), goal: 50, samples: silentTimes.length },
     { name: "all silent", unit: "% core", value: silent },

@@ -33,7 +33,12 @@ use quorate_domain::{
     wide::Wide,
 };
 use serde::Deserialize;
-use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    convert::Infallible,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     sync::mpsc,
     time::{Instant, Interval, MissedTickBehavior, interval_at, sleep},
@@ -63,6 +68,9 @@ pub struct EventsQuery {
     /// The last line of the operation's output that the tab has.
     #[serde(default)]
     pub after: i64,
+    /// Send a `delta` event instead of a full cluster view when only numbers changed.
+    #[serde(default)]
+    pub deltas: bool,
 }
 
 /// `GET /events`: the one stream of a tab.
@@ -103,7 +111,9 @@ pub async fn tab(
             (!good).then(|| "The session ended; log in again".to_owned())
         })
     });
-    Ok(answer(Follow::new(live, &actor, guard, state)))
+    let mut follow = Follow::new(live, &actor, guard, state);
+    follow.sent_views = query.deltas.then(HashMap::new);
+    Ok(answer(follow))
 }
 
 /// Says once why a tab hears of no keys.
@@ -221,6 +231,8 @@ struct Follow {
     about: About,
     recheck: Interval,
     over: bool,
+    /// The last view sent for each cluster. `None` if the client did not ask for deltas.
+    sent_views: Option<HashMap<ClusterId, Arc<Told>>>,
 }
 
 impl Follow {
@@ -230,7 +242,14 @@ impl Follow {
         let mut recheck = interval_at(Instant::now() + RECHECK, RECHECK);
         recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (ready, about) = (VecDeque::new(), About::Everything);
-        Self { live, rights, guard, console, ends_at, stop, ready, about, recheck, over: false }
+        Self { live, rights, guard, console, ends_at, stop, ready, about, recheck, over: false, sent_views: None }
+    }
+
+    /// Returns the `delta` event that replaces a cluster view, if the client can apply one.
+    fn delta(&mut self, told: &Arc<Told>) -> Option<Event> {
+        let LiveMessage::Cluster { view } = told.message() else { return None };
+        let previous = self.sent_views.as_mut()?.insert(view.id.clone(), told.clone())?;
+        Some(Event::default().event("delta").data(told.delta_from(&previous)?))
     }
 
     /// The last word of a stream that must not go on; none while it may.
@@ -350,7 +369,8 @@ fn answer(follow: Follow) -> Response {
     let counted = Counted(open);
     let events = stream::unfold((follow, counted), |(mut follow, counted)| async move {
         let told = follow.next().await?;
-        Some((Ok::<_, Infallible>(event(&told)), (follow, counted)))
+        let event = follow.delta(&told).unwrap_or_else(|| event(&told));
+        Some((Ok::<_, Infallible>(event), (follow, counted)))
     });
     sse(gathered(events))
 }

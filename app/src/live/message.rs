@@ -2,12 +2,36 @@
 //! by hand, because serde's reader of tagged enums buffers, which compiles the reader of every type inside once more.
 
 use crate::json;
-use quorate_domain::live::LiveMessage;
+use quorate_domain::{
+    cluster::{ClusterView, delta},
+    live::LiveMessage,
+};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+/// Turns the events of one stream into messages. It keeps the last view of each cluster, which deltas refer to.
+#[derive(Default)]
+pub(super) struct Decoder(Vec<ClusterView>);
+
+impl Decoder {
+    pub(super) fn decode(&mut self, event: &str, text: &str) -> Option<LiveMessage> {
+        if event == "delta" {
+            let id = delta::cluster(text)?;
+            let view = self.0.iter_mut().find(|view| view.id == id)?;
+            delta::apply(view, text);
+            return Some(LiveMessage::Cluster { view: Box::new(view.clone()) });
+        }
+        let message = parse(text)?;
+        if let LiveMessage::Cluster { view } = &message {
+            self.0.retain(|known| known.id != view.id);
+            self.0.push((**view).clone());
+        }
+        Some(message)
+    }
+}
+
 /// The message in `text`; none when this page does not know it.
-pub(super) fn parse(text: &str) -> Option<LiveMessage> {
+fn parse(text: &str) -> Option<LiveMessage> {
     let mut value = json::value(text)?;
     let kind = value.get("type")?.as_str()?.to_owned();
     let value = &mut value;
@@ -109,6 +133,31 @@ mod tests {
             LiveMessage::ConsoleBackups,
             LiveMessage::Goodbye { reason: "logged out".into() },
         ]
+    }
+
+    #[test]
+    fn a_delta_reproduces_the_next_view() {
+        let old = sample::view("demo", 3, 3);
+        let mut new = old.clone();
+        (new.seq, new.taken_at) = (Wide(old.seq.0 + 1), old.taken_at.plus_millis(1000));
+        let status = new.members[1].status.as_mut().expect("a status");
+        (status.answer_micros, status.revision) = (1, Wide(u64::MAX));
+        let text = delta::encode(&old, &new).expect("only numbers changed");
+        assert!(text.len() < 80, "{text}");
+
+        let mut decoder = Decoder::default();
+        assert_eq!(decoder.decode("delta", &text), None, "a delta needs an earlier view");
+        let full = serde_json::to_string(&LiveMessage::Cluster { view: Box::new(old) }).expect("json");
+        decoder.decode("cluster", &full).expect("a view");
+        assert_eq!(decoder.decode("delta", &text), Some(LiveMessage::Cluster { view: Box::new(new) }));
+    }
+
+    #[test]
+    fn any_other_change_needs_a_full_view() {
+        let old = sample::view("demo", 3, 3);
+        assert_eq!(delta::encode(&old, &ClusterView { leader: None, ..old.clone() }), None);
+        assert_eq!(delta::encode(&old, &sample::view("demo", 3, 2)), None);
+        assert_eq!(delta::encode(&old, &sample::view("demo", 5, 5)), None);
     }
 
     #[test]

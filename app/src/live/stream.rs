@@ -1,7 +1,7 @@
 //! The one EventSource of a tab. Invariant: none is open while the tab is hidden (browsers allow six connections an
 //! origin); what it carries is applied by `Live`, which needs no browser.
 
-use super::{Link, Live, Watched};
+use super::{Link, Live, Watched, message::Decoder};
 use crate::routes;
 use leptos::{prelude::*, task::spawn_local};
 use send_wrapper::SendWrapper;
@@ -10,7 +10,8 @@ use wasm_bindgen::{JsCast, closure::Closure};
 use web_sys::{Event, EventSource, MessageEvent, VisibilityState};
 
 /// SSE event names: the `type` of each message.
-pub(super) const EVENTS: [&str; 15] = [
+pub(super) const EVENTS: [&str; 16] = [
+    "delta",
     "hello",
     "cluster",
     "cluster_gone",
@@ -76,16 +77,17 @@ pub(super) fn open(live: Live) {
     live.link.set(Link::Connecting);
     live.carried.set_value(live.watched.get_value());
     let url = live.watched.with_value(|watched| match watched {
-        Some(Watched::Output(operation, after)) => format!("/events?operation={operation}&after={after}"),
-        Some(Watched::Journals(cluster)) => format!("/events?journals={cluster}"),
+        Some(Watched::Output(operation, after)) => format!("/events?deltas=true&operation={operation}&after={after}"),
+        Some(Watched::Journals(cluster)) => format!("/events?deltas=true&journals={cluster}"),
         Some(Watched::Keys(cluster, prefix)) => {
-            format!("/events?keys={cluster}&key_prefix={}", routes::escape(&prefix.to_string()))
+            format!("/events?deltas=true&keys={cluster}&key_prefix={}", routes::escape(&prefix.to_string()))
         }
-        None => "/events".to_owned(),
+        None => "/events?deltas=true".to_owned(),
     });
     let Ok(source) = EventSource::new(&url) else { return retry(live) };
+    let mut decoder = Decoder::default();
     let message = Closure::<dyn FnMut(MessageEvent)>::new(move |event: MessageEvent| {
-        let parsed = event.data().as_string().and_then(|text| super::message::parse(&text));
+        let parsed = event.data().as_string().and_then(|text| decoder.decode(&event.type_(), &text));
         if let Some(message) = parsed {
             live.apply(message);
         }

@@ -76,7 +76,7 @@ fn take_over(all: &mut Vec<ApprovalRequest>, new: ApprovalRequest) {
 /// The requests of a cluster or of all, kept up.
 fn kept_up(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> RwSignal<Vec<ApprovalRequest>> {
     let (all, of) = (RwSignal::new(requests), cluster.clone());
-    let read = Callback::new(move |()| {
+    let reload = move || {
         let of = of.clone();
         spawn_local(async move {
             let before = all.try_get_untracked().unwrap_or_default();
@@ -87,15 +87,13 @@ fn kept_up(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> RwSign
                 let _ = all.try_set(requests);
             }
         });
-    });
-    Live::get().catch_up(read);
-    Live::get().listen(Callback::new(move |message| match message {
+    };
+    Live::get().keep_current(reload, move |message| match message {
         LiveMessage::Approval { request } if cluster.as_ref().is_none_or(|only| *only == request.cluster) => {
             all.update(|all| take_over(all, request));
         }
-        LiveMessage::Hello { .. } => _ = read.try_run(()),
         _ => {}
-    }));
+    });
     all
 }
 

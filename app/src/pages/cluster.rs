@@ -123,7 +123,12 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
     let wanted = id.clone();
     let again = reread_tasks(id.clone(), tasks);
     let (navigator, toasts) = (Navigator::get(), Toasts::get());
-    Live::get().listen(Callback::new(move |message| match message {
+    let reloaded = id.clone();
+    let reload = move || {
+        missed(events, reloaded.clone());
+        again.try_run(());
+    };
+    Live::get().keep_current(reload, move |message| match message {
         LiveMessage::ClusterEvent { event } if event.cluster == wanted => {
             events.update(|events| merge(events, event, EVENTS_KEPT));
         }
@@ -140,12 +145,8 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
         {
             again.try_run(());
         }
-        LiveMessage::Hello { .. } => {
-            missed(events, wanted.clone());
-            again.try_run(());
-        }
         _ => {}
-    }));
+    });
     let session = Session::get();
     let may = |action| session.may_in(Some(&id), action);
     let (guarded, dangerous) = (may(Action::RunGuarded), may(Action::RunDangerous));

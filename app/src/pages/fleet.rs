@@ -129,15 +129,15 @@ pub(crate) fn Fleet() -> AnyView {
 
 fn fleet(hosts: Vec<(HostId, String)>, filters: Vec<SavedFilter>) -> AnyView {
     let live = Live::get();
-    live.listen(Callback::new(move |message| {
-        if matches!(message, LiveMessage::Hello { .. }) {
-            spawn_local(async move {
-                if let Ok(views) = rpc::clusters::fleet().await {
-                    live.seed(views, true);
-                }
-            });
-        }
-    }));
+    // The stream updates the views. Only a reload finds clusters that were forgotten while it was closed.
+    let reload = move || {
+        spawn_local(async move {
+            if let Ok(views) = rpc::clusters::fleet().await {
+                live.seed(views, true);
+            }
+        });
+    };
+    live.keep_current(reload, drop);
     let (clock, wanted, trends) = (Clock::get(), of_query("q"), follow_trends(live));
     let sorted = memo(move || {
         let mut views = live.clusters();

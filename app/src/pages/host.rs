@@ -64,13 +64,12 @@ fn page(first: HostPage) -> AnyView {
         })
     };
     let wanted = id.clone();
-    Live::get().listen(Callback::new(move |message| {
-        let changed = matches!(&message, LiveMessage::HostChanged { host } if *host == wanted);
-        if changed || matches!(message, LiveMessage::Hello { .. }) {
-            again.try_run(());
+    let reload = move || _ = again.try_run(());
+    Live::get().keep_current(reload, move |message| {
+        if matches!(message, LiveMessage::HostChanged { host } if host == wanted) {
+            reload();
         }
-    }));
-    Live::get().catch_up(again);
+    });
     let host = memo(move || page.with(|p| p.host.clone()));
     let list = memo(move || page.with(|p| p.checks.clone()));
     let tasks = memo(move || page.with(|p| p.tasks.clone()));

@@ -103,12 +103,13 @@ pub(crate) fn Keys() -> AnyView {
 
 fn keys(browser: Browser) -> AnyView {
     let live = Live::get();
-    live.listen(Callback::new(move |message| {
-        if matches!(message, LiveMessage::Hello { .. }) && live.was_away() {
-            // The tab was hidden or the console away: the list may be of yesterday.
+    let reconnected = move || {
+        // After a hidden tab or a console restart, the list may be outdated.
+        if live.was_away() {
             browser.restart();
         }
-    }));
+    };
+    live.subscribe(reconnected, drop);
     let (search, many) = (search::Search::new(browser), Many::new(browser));
     let shown = move || browser.chosen.get().map(|key| detail::detail(browser, key));
     // Each page of hits changes what was found; the list stays.

@@ -52,18 +52,14 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
     let run = Run::new(detail, role);
     live.watch(Watched::Output(id.clone(), run.last_line()));
     let signals = RunSignals::new(run);
-    let listening = signals.clone();
-    let again = id.clone();
-    live.listen(Callback::new(move |message| match message {
-        LiveMessage::Hello { .. } => read_again(signals.run, again.clone(), role),
-        message => {
-            if signals.run.with_untracked(|run| run.misses(&message) || run.comes_to_rest(&message)) {
-                read_again(signals.run, again.clone(), role);
-            }
-            listening.apply(&message);
+    let (run, listening, reloaded) = (signals.run, signals.clone(), id.clone());
+    let reload = move || read_again(run, reloaded.clone(), role);
+    live.keep_current(reload.clone(), move |message| {
+        if run.with_untracked(|run| run.misses(&message) || run.comes_to_rest(&message)) {
+            reload();
         }
-    }));
-    let run = signals.run;
+        listening.apply(&message);
+    });
     let title = move || run.with(|r| r.detail.summary.title.clone());
     let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
     view! {

@@ -15,7 +15,7 @@ use crate::{
     pages::{approvals::waiting, page_head},
     routes, rpc,
 };
-use leptos::prelude::*;
+use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId,
     live::LiveMessage,
@@ -105,11 +105,20 @@ fn belongs(operations: &[OperationSummary], new: &OperationSummary, cluster: Opt
 pub(crate) fn operation_rows(mut operations: Vec<OperationSummary>, cluster: Option<ClusterId>) -> AnyView {
     order(&mut operations);
     let all = RwSignal::new(operations);
-    Live::get().listen(Callback::new(move |message| {
+    let reloaded = cluster.clone();
+    let reload = move || {
+        let cluster = reloaded.clone();
+        spawn_local(async move {
+            if let Ok(loaded) = rpc::operations::operations(cluster).await {
+                all.try_maybe_update(|all| (loaded.iter().filter(|new| take_over(all, new)).count() > 0, ()));
+            }
+        });
+    };
+    Live::get().keep_current(reload, move |message| {
         if let LiveMessage::Operation { summary, .. } = message {
             all.maybe_update(|all| belongs(all, &summary, cluster.as_ref()) && take_over(all, &summary));
         }
-    }));
+    });
     let rows = memo(move || all.with(|all| all.iter().map(row).collect::<Vec<_>>()));
     let none = memo(move || all.with(Vec::is_empty));
     view! {

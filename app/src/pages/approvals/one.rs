@@ -68,15 +68,13 @@ impl Held {
     }
 
     fn hear(self, message: LiveMessage) {
-        match message {
-            LiveMessage::Approval { request } if self.id.with_value(|id| *id == request.id) => {
-                if request.state != ApprovalState::Open {
-                    self.decisions.set(Vec::new());
-                }
-                self.request.set(request);
+        if let LiveMessage::Approval { request } = message
+            && self.id.with_value(|id| *id == request.id)
+        {
+            if request.state != ApprovalState::Open {
+                self.decisions.set(Vec::new());
             }
-            LiveMessage::Hello { .. } => self.read(),
-            _ => {}
+            self.request.set(request);
         }
     }
 
@@ -116,8 +114,7 @@ fn page(detail: ApprovalDetail) -> AnyView {
         decisions: RwSignal::new(decisions),
         fresh: RwSignal::new(if checked { Fresh::Asking } else { Fresh::Unknown }),
     };
-    Live::get().listen(Callback::new(move |message| held.hear(message)));
-    Live::get().catch_up(Callback::new(move |()| held.read()));
+    Live::get().keep_current(move || held.read(), move |message| held.hear(message));
     if checked {
         held.ask();
     }

@@ -191,15 +191,14 @@ impl List {
             state: RwSignal::new(String::new()),
             task: Task::new(),
         };
-        Live::get().listen(Callback::new(move |message| match message {
+        let apply = move |message| match message {
             LiveMessage::Snapshot { snapshot } => list.put(*snapshot),
             LiveMessage::SnapshotGone { snapshot } => {
                 let _ = list.all.try_update(|all| all.retain(|known| known.id != snapshot));
             }
-            LiveMessage::Hello { .. } => list.read(),
             _ => {}
-        }));
-        Live::get().catch_up(Callback::new(move |()| list.read()));
+        };
+        Live::get().keep_current(move || list.read(), apply);
         Effect::new(move |before: Option<Wanted>| {
             let wanted = Wanted { cluster: list.cluster.get(), state: list.state.get() };
             if before.is_some_and(|before| before != wanted) {

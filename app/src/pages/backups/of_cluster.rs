@@ -64,31 +64,31 @@ pub(crate) fn of_cluster(cluster: &ClusterId, page: BackupPage, drilled: Vec<Dri
 
 /// Reads drills, and when schedules ran and run next, again when a snapshot of the cluster changed.
 fn follow(cluster: ClusterId, drilled: RwSignal<Vec<Drill>>, schedules: RwSignal<Vec<Schedule>>) {
-    Live::get().listen(Callback::new(move |message| {
-        let again = match &message {
-            LiveMessage::Snapshot { snapshot } => {
-                snapshot.state != SnapshotState::Taking && snapshot.cluster.as_ref() == Some(&cluster)
+    let wanted = cluster.clone();
+    let reload = move || {
+        let cluster = cluster.clone();
+        spawn_local(async move {
+            if let Ok(all) = rpc::opened::drills(Some(cluster.clone())).await {
+                let _ = drilled.try_set(all);
             }
-            LiveMessage::Hello { .. } => true,
-            _ => false,
-        };
-        if again {
-            let cluster = cluster.clone();
-            spawn_local(async move {
-                if let Ok(all) = rpc::opened::drills(Some(cluster.clone())).await {
-                    let _ = drilled.try_set(all);
-                }
-                // What somebody saves or drops here meanwhile is newer than the answer.
-                let before = schedules.try_get_untracked();
-                if before.is_some()
-                    && let Ok(page) = rpc::snapshots::backups(cluster).await
-                    && schedules.try_get_untracked() == before
-                {
-                    let _ = schedules.try_set(page.schedules);
-                }
-            });
+            // What somebody saves or drops here meanwhile is newer than the answer.
+            let before = schedules.try_get_untracked();
+            if before.is_some()
+                && let Ok(page) = rpc::snapshots::backups(cluster).await
+                && schedules.try_get_untracked() == before
+            {
+                let _ = schedules.try_set(page.schedules);
+            }
+        });
+    };
+    Live::get().keep_current(reload.clone(), move |message| {
+        if let LiveMessage::Snapshot { snapshot } = message
+            && snapshot.state != SnapshotState::Taking
+            && snapshot.cluster.as_ref() == Some(&wanted)
+        {
+            reload();
         }
-    }));
+    });
 }
 
 /// How they stand, what is on its way, and the button.

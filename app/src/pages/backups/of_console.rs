@@ -58,11 +58,12 @@ struct Known(RwSignal<ConsoleBackups>);
 impl Known {
     fn new(copies: ConsoleBackups) -> Self {
         let known = Self(RwSignal::new(copies));
-        Live::get().listen(Callback::new(move |message| {
-            if matches!(message, LiveMessage::ConsoleBackups | LiveMessage::Hello { .. }) {
+        let apply = move |message| {
+            if matches!(message, LiveMessage::ConsoleBackups) {
                 known.read_again();
             }
-        }));
+        };
+        Live::get().keep_current(move || known.read_again(), apply);
         known
     }
 

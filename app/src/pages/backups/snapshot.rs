@@ -71,13 +71,12 @@ impl One {
     fn follow(self) {
         let id = self.id.get_value();
         let navigator = Navigator::get();
-        Live::get().listen(Callback::new(move |message| match message {
+        let apply = move |message| match message {
             LiveMessage::Snapshot { snapshot } if snapshot.id == id => self.took(*snapshot),
             LiveMessage::SnapshotGone { snapshot } if snapshot == id => navigator.go(routes::BACKUPS),
-            LiveMessage::Hello { .. } => self.read(),
             _ => {}
-        }));
-        Live::get().catch_up(Callback::new(move |()| self.read()));
+        };
+        Live::get().keep_current(move || self.read(), apply);
     }
 
     fn read(self) {

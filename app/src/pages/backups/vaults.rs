@@ -108,11 +108,12 @@ fn reread(vaults: RwSignal<Vec<Vault>>) {
 
 /// Keeps what vaults hold right while snapshots come and go.
 pub(super) fn follow(vaults: RwSignal<Vec<Vault>>) {
-    Live::get().listen(Callback::new(move |message| match message {
+    let apply = move |message| match message {
         LiveMessage::Snapshot { snapshot } if snapshot.state != SnapshotState::Taking => reread(vaults),
-        LiveMessage::SnapshotGone { .. } | LiveMessage::Hello { .. } => reread(vaults),
+        LiveMessage::SnapshotGone { .. } => reread(vaults),
         _ => {}
-    }));
+    };
+    Live::get().keep_current(move || reread(vaults), apply);
 }
 
 /// The panel.

@@ -121,11 +121,11 @@ fn logs(view: ClusterSignal) -> AnyView {
     let heard = RwSignal::new(Heard::default());
     let frozen = RwSignal::new(None::<Heard>);
     let cluster = id.clone();
-    live.listen(Callback::new(move |message| match message {
+    let reconnected = move || heard.update(Heard::reopen);
+    live.subscribe(reconnected, move |message| match message {
         LiveMessage::Journal { cluster: of, journal } if of == cluster => heard.update(|heard| heard.take(journal)),
-        LiveMessage::Hello { .. } => heard.update(Heard::reopen),
         _ => {}
-    }));
+    });
     live.watch(Watched::Journals(id.clone()));
     let (member, least, text) =
         (RwSignal::new(String::new()), RwSignal::new(String::new()), RwSignal::new(String::new()));

@@ -23,12 +23,12 @@ struct Stale {
 /// The list: a changed host is read again, and all of them when some changes may have been missed.
 pub(crate) fn live_hosts(hosts: Vec<HostSummary>) -> RwSignal<Vec<HostSummary>> {
     let (all, stale, live) = (RwSignal::new(hosts), StoredValue::new(None), Live::get());
-    live.listen(Callback::new(move |message| match message {
-        LiveMessage::HostChanged { host } => gather(all, stale, Some(host)),
-        LiveMessage::Hello { .. } => gather(all, stale, None),
-        _ => {}
-    }));
-    live.catch_up(Callback::new(move |()| gather(all, stale, None)));
+    let apply = move |message| {
+        if let LiveMessage::HostChanged { host } = message {
+            gather(all, stale, Some(host));
+        }
+    };
+    live.keep_current(move || gather(all, stale, None), apply);
     all
 }
 

@@ -47,16 +47,22 @@ pub(super) fn follow(first: HostSweep) -> RwSignal<HostSweep> {
         }
         let _ = sweep.try_set(new);
     };
-    Live::get().listen(Callback::new(move |message| match message {
-        LiveMessage::HostSweep { sweep } => take(sweep),
-        // Perhaps it has ended meanwhile.
-        LiveMessage::Hello { .. } => spawn_local(async move {
-            if let Ok(now) = rpc::many_hosts::sweep().await {
+    let reload = move || {
+        spawn_local(async move {
+            // A message that arrives during the request is newer than the response.
+            let before = sweep.try_get_untracked();
+            if let Ok(now) = rpc::many_hosts::sweep().await
+                && sweep.try_get_untracked() == before
+            {
                 take(now);
             }
-        }),
-        _ => {}
-    }));
+        });
+    };
+    Live::get().keep_current(reload, move |message| {
+        if let LiveMessage::HostSweep { sweep } = message {
+            take(sweep);
+        }
+    });
     sweep
 }
 

@@ -141,16 +141,16 @@ fn followed(browser: Browser, prefix: Key, here: Signal<bool>, all: bool) -> Any
     let heard = RwSignal::new(Heard::default());
     let frozen = RwSignal::new(None::<Heard>);
     let (of, below) = (cluster.clone(), prefix.clone());
-    live.listen(Callback::new(move |message| match message {
+    let reconnected = move || heard.update(Heard::reopen);
+    live.subscribe(reconnected, move |message| match message {
         LiveMessage::Keys { cluster, mut news } if cluster == of && news.prefix == below => {
             if !all {
                 news.changes.retain(|change| change.key == below);
             }
             heard.update(|heard| heard.take(news));
         }
-        LiveMessage::Hello { .. } => heard.update(Heard::reopen),
         _ => {}
-    }));
+    });
     let watched = Watched::Keys(cluster, prefix);
     Effect::new(move |_| {
         if here.get() {

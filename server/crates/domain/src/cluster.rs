@@ -3,6 +3,7 @@
 //! Gathering it lives in `core::live`; only rules that need no IO are here.
 
 mod alarm;
+pub mod delta;
 mod health;
 mod layout;
 

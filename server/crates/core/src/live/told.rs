@@ -1,19 +1,21 @@
 //! A message on its way to tabs. Invariant: its text is written once, and only when a tab wants it: with many tabs and many
 //! clusters that is what telling costs.
 
-use quorate_domain::live::LiveMessage;
-use std::sync::{Arc, OnceLock};
+use quorate_domain::{cluster::delta, live::LiveMessage};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// The message.
 pub struct Told {
     message: LiveMessage,
     text: OnceLock<(String, String)>,
+    /// The earlier message that a delta was computed from, and the delta.
+    delta: OnceLock<(Weak<Told>, Option<String>)>,
 }
 
 impl Told {
     /// A message that was not told yet.
     pub fn new(message: LiveMessage) -> Arc<Self> {
-        Arc::new(Self { message, text: OnceLock::new() })
+        Arc::new(Self { message, text: OnceLock::new(), delta: OnceLock::new() })
     }
 
     /// What is told.
@@ -29,6 +31,19 @@ impl Told {
             (name, value.to_string())
         });
         (name, text)
+    }
+
+    /// This cluster view as a delta from `previous`, or `None` if it must be sent in full.
+    ///
+    /// Nearly all streams have the same previous view, so only the first one requested is supported.
+    pub fn delta_from(&self, previous: &Arc<Self>) -> Option<&str> {
+        let (LiveMessage::Cluster { view: old }, LiveMessage::Cluster { view: new }) =
+            (&previous.message, &self.message)
+        else {
+            return None;
+        };
+        let (base, text) = self.delta.get_or_init(|| (Arc::downgrade(previous), delta::encode(old, new)));
+        text.as_deref().filter(|_| base.as_ptr() == Arc::as_ptr(previous))
     }
 }
 

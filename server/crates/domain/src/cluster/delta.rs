@@ -1,0 +1,59 @@
+//! Compact encoding of the change between two views of a cluster when only numbers changed.
+//!
+//! Most polls change nothing but timestamps, latencies and Raft indexes. Their differences take about 50 bytes,
+//! where a full view takes about 1,700. The format is the cluster ID, a space, and comma-separated differences in the
+//! order of [`map_numbers`]. Zeros are left empty and trailing zeros are omitted.
+
+use super::ClusterView;
+use crate::{ids::ClusterId, wide::Wide};
+
+/// Replaces each number that changes during normal operation. Numbers that change on every poll come first.
+fn map_numbers(view: &mut ClusterView, map: &mut dyn FnMut(i64) -> i64) {
+    let wide = |number: Wide, map: &mut dyn FnMut(i64) -> i64| Wide(map(number.0.cast_signed()).cast_unsigned());
+    view.seq = wide(view.seq, map);
+    view.taken_at.0 = map(view.taken_at.0);
+    for member in &mut view.members {
+        if let Some(seen) = &mut member.last_seen {
+            seen.0 = map(seen.0);
+        }
+        if let Some(status) = &mut member.status {
+            status.answer_micros = u32::try_from(map(status.answer_micros.into())).unwrap_or(u32::MAX);
+        }
+    }
+    for status in view.members.iter_mut().filter_map(|member| member.status.as_mut()) {
+        let counters = [&mut status.raft_index, &mut status.raft_applied, &mut status.revision];
+        for number in counters.into_iter().chain([&mut status.db_size, &mut status.db_size_in_use]) {
+            *number = wide(*number, map);
+        }
+    }
+    for unit in view.members.iter_mut().filter_map(|member| member.unit.as_mut()) {
+        unit.taken_at.0 = map(unit.taken_at.0);
+    }
+}
+
+/// Encodes the change from `old` to `new`. Returns `None` if anything other than numbers changed.
+pub fn encode(old: &ClusterView, new: &ClusterView) -> Option<String> {
+    let mut targets = Vec::new();
+    map_numbers(&mut new.clone(), &mut |number| {
+        targets.push(number);
+        number
+    });
+    let (mut patched, mut targets, mut differences) = (old.clone(), targets.into_iter(), Vec::new());
+    map_numbers(&mut patched, &mut |number| {
+        let target = targets.next().unwrap_or(number);
+        differences.push(if target == number { String::new() } else { target.wrapping_sub(number).to_string() });
+        target
+    });
+    (patched == *new).then(|| format!("{} {}", new.id, differences.join(",").trim_end_matches(',')))
+}
+
+/// Returns the cluster that an encoded change belongs to.
+pub fn cluster(delta: &str) -> Option<ClusterId> {
+    delta.split(' ').next()?.parse().ok()
+}
+
+/// Applies an encoded change to the view that it was computed from.
+pub fn apply(view: &mut ClusterView, delta: &str) {
+    let mut differences = delta.split([' ', ',']).skip(1).map(|text| text.parse::<i64>().unwrap_or(0));
+    map_numbers(view, &mut |number| number.wrapping_add(differences.next().unwrap_or(0)));
+}
