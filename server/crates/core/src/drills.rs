@@ -247,6 +247,11 @@ impl Console {
         for mut drill in self.0.store.drills_running().await? {
             let anew = if a_copy { None } else { self.anew(&drill).await? };
             (drill.cancelled, drill.problem) = (true, if anew.is_some() { CUT_OFF } else { CUT_OFF_AGAIN }.to_owned());
+            if anew.is_some() {
+                let mut tx = self.0.store.begin().await?;
+                tx.mark_drill_restarted(&drill.id).await?;
+                tx.commit().await?;
+            }
             self.end_drill(&drill).await?;
             if let Some(begin) = anew {
                 let row = AuditDraft::by_console("snapshot.drill", &drill.snapshot_name);
@@ -264,7 +269,11 @@ impl Console {
         let host = drill.host.clone().map(|id| (id, drill.host_name.clone()));
         let host_is_gone = host.is_none() && !drill.host_name.is_empty();
         let Some(snapshot) = snapshot else { return Ok(None) };
-        if host_is_gone || before.is_some_and(|before| before.problem == CUT_OFF) {
+        let restarted_before = match before {
+            Some(before) => self.0.store.drill_was_restarted(&before.id).await?,
+            None => false,
+        };
+        if host_is_gone || restarted_before {
             return Ok(None);
         }
         let (id, actor) = (DrillId::from_random(self.random()), drill.actor.clone());

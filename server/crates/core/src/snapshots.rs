@@ -207,6 +207,7 @@ impl Console {
         if let Some(by) = tx.unfinished_operation_with(row.id.as_str()).await? {
             return Err(CoreError::conflict(format!("Operation {by} needs {}; wait until it has ended", row.name)));
         }
+        let deleting = tx.is_deleting_snapshot(&row.id).await?;
         match tx.snapshot(&row.id).await? {
             None => return Err(CoreError::not_found("snapshot", &row.id)),
             Some(now) if now.protected => {
@@ -215,12 +216,12 @@ impl Console {
             Some(now) if now.state == SnapshotState::Taking => {
                 return Err(CoreError::conflict(format!("{} is being taken; cancel that first", row.name)));
             }
-            Some(now) if draft.is_none() && now.problem != BEING_DELETED => {
+            Some(_) if draft.is_none() && !deleting => {
                 return Err(CoreError::conflict(format!("{} was looked at since its deletion broke off", row.name)));
             }
             Some(_) => {}
         }
-        tx.fail_snapshot(&row.id, BEING_DELETED).await?;
+        tx.start_deleting_snapshot(&row.id, BEING_DELETED).await?;
         if let Some(draft) = draft {
             draft.write(&mut tx, self.0.clock.now()).await?;
         }

@@ -61,6 +61,15 @@ pub(crate) async fn newest_of_all(db: &mut impl Db, well: bool) -> Result<Vec<Dr
 }
 
 impl Store {
+    /// Whether a drill was interrupted by a console restart and then started again.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn drill_was_restarted(&self, id: &DrillId) -> Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM drills WHERE restarted AND id = ?").bind(id.as_str());
+        Ok(self.reader().optional(query, READING).await?.is_some())
+    }
+
     /// At most `limit` drills of a cluster, or of all that are `seen`, newest first.
     ///
     /// # Errors
@@ -158,6 +167,15 @@ impl Tx {
         .bind(ended.cancelled)
         .bind(ended.id.as_str());
         self.change(query, "ending a drill", || StoreError::not_found("running drill", &ended.id)).await
+    }
+
+    /// Records that an interrupted drill is started again.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn mark_drill_restarted(&mut self, id: &DrillId) -> Result<()> {
+        let query = sqlx::query("UPDATE drills SET restarted = 1 WHERE id = ?").bind(id.as_str());
+        self.change(query, "restarting a drill", || StoreError::not_found("drill", id)).await
     }
 
     /// Notes that nothing of a drill is on its host any more.

@@ -181,15 +181,13 @@ impl Store {
         many(&mut self.reader(), query.bind(schedule.as_str())).await
     }
 
-    /// The failed snapshots of a schedule whose rows say `problem`, oldest first.
+    /// The snapshots of a schedule whose deletion started but did not finish, oldest first.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn failed_snapshots_of(&self, schedule: &ScheduleId, problem: &str) -> Result<Vec<Snapshot>> {
-        let query = select!(
-            "WHERE state = 'failed' AND problem = ? AND json_extract(origin, '$.schedule') = ? ORDER BY at, rowid"
-        );
-        many(&mut self.reader(), query.bind(problem.to_owned()).bind(schedule.as_str())).await
+    pub async fn unfinished_deletions(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
+        let query = select!("WHERE deleting AND json_extract(origin, '$.schedule') = ? ORDER BY at, rowid");
+        many(&mut self.reader(), query.bind(schedule.as_str())).await
     }
 
     /// Those that nobody has gone through yet and that can be, as far as that is known: newest first.
@@ -312,10 +310,29 @@ impl Tx {
     /// # Errors
     /// `NotFound`.
     pub async fn fail_snapshot(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
-        let query = sqlx::query("UPDATE snapshots SET state = 'failed', problem = ? WHERE id = ?")
+        let query = sqlx::query("UPDATE snapshots SET state = 'failed', deleting = 0, problem = ? WHERE id = ?")
             .bind(problem.to_owned())
             .bind(id.as_str());
         self.change_snapshot(query, id).await
+    }
+
+    /// Marks a snapshot as failed because its file is about to be deleted.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn start_deleting_snapshot(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
+        self.fail_snapshot(id, problem).await?;
+        let query = sqlx::query("UPDATE snapshots SET deleting = 1 WHERE id = ?").bind(id.as_str());
+        self.change_snapshot(query, id).await
+    }
+
+    /// Whether the deletion of a snapshot has started.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn is_deleting_snapshot(&mut self, id: &SnapshotId) -> Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM snapshots WHERE deleting AND id = ?").bind(id.as_str());
+        Ok(self.optional(query, "reading a snapshot").await?.is_some())
     }
 
     /// One that failed was found to be whole: it is good again, with what was learnt of it.
@@ -325,7 +342,7 @@ impl Tx {
     pub async fn revive_snapshot(&mut self, good: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, expected = ?,
-                 sha256 = ?, sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, refused = 0, problem = ''
+                 sha256 = ?, sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, refused = 0, deleting = 0, problem = ''
              WHERE id = ? AND state = 'failed'",
         )
         .bind(good.version.map(|version| version.to_string()))

@@ -3,7 +3,7 @@
 //! waits for some minutes, and one that cannot come to anything is a failed snapshot with its reason. What is due is reckoned in `calendar`, what is kept in `domain::snapshots`.
 
 use super::{
-    BEING_DELETED, calendar, locked,
+    calendar, locked,
     take::{NotBegun, Order, Run},
 };
 use crate::{
@@ -234,7 +234,7 @@ impl Console {
     /// left where a deletion broke off: its bytes count in no budget any more, and nobody would look for them.
     pub(super) async fn apply_retention(&self, id: &ScheduleId) -> Result<(), CoreError> {
         if let Some(schedule) = self.0.store.schedule(id).await? {
-            let left = self.0.store.failed_snapshots_of(id, BEING_DELETED).await?;
+            let left = self.0.store.unfinished_deletions(id).await?;
             self.retire(&self.not_kept(&schedule, false).await?).await;
             self.retire(&left).await;
         }

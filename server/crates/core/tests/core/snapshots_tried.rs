@@ -247,7 +247,8 @@ async fn a_drill_that_was_cut_off_is_begun_anew_once_and_uploads_are_none_of_a_s
     // What cuts off twice may be what ends consoles.
     let first = running(&stage, 2, &brought).await;
     let mut tx = stage.store.begin().await.expect("a change");
-    tx.end_drill(&Drill { problem: told.problem, cancelled: true, ..first }, stage.clock_now()).await.expect("ended");
+    tx.mark_drill_restarted(&first.id).await.expect("marked");
+    tx.end_drill(&Drill { cancelled: true, ..first }, stage.clock_now()).await.expect("ended");
     tx.commit().await.expect("commit");
     let second = running(&stage, 3, &brought).await;
     let many = drills(&stage).await.len();

@@ -370,9 +370,13 @@ async fn snapshots_of_a_schedule_are_found_by_it() {
     tx.commit().await.unwrap();
     let of = f.store.good_snapshots_of(&schedule().id).await.unwrap();
     assert_eq!(of.iter().map(|row| &row.id).collect::<Vec<_>>(), [&snapshot(1).id]);
-    let failed = f.store.failed_snapshots_of(&schedule().id, "broken").await.unwrap();
-    assert_eq!(failed.iter().map(|row| &row.id).collect::<Vec<_>>(), [&snapshot(3).id]);
-    assert_eq!(f.store.failed_snapshots_of(&schedule().id, "other").await.unwrap(), []);
+    assert_eq!(f.store.unfinished_deletions(&schedule().id).await.unwrap(), []);
+    let mut tx = f.store.begin().await.unwrap();
+    tx.start_deleting_snapshot(&snapshot(3).id, "any message").await.unwrap();
+    assert!(tx.is_deleting_snapshot(&snapshot(3).id).await.unwrap());
+    tx.commit().await.unwrap();
+    let deleting = f.store.unfinished_deletions(&schedule().id).await.unwrap();
+    assert_eq!(deleting.iter().map(|row| &row.id).collect::<Vec<_>>(), [&snapshot(3).id]);
 }
 
 #[tokio::test]
