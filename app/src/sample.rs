@@ -24,15 +24,8 @@ use quorate_domain::{
 /// A good snapshot of the cluster `demo`.
 pub(crate) fn snapshot() -> Snapshot {
     Snapshot {
-        id: SnapshotId::from_random([4; 10]),
-        vault: VaultId::from_random([5; 10]),
         cluster: Some(ClusterId::from_random([1; 10])),
-        roles_of: None,
-        cluster_name: "demo".into(),
         name: "20261123-181702-demo-etcd-backup.db".into(),
-        state: SnapshotState::Good,
-        at: Timestamp(5),
-        actor: "anna".into(),
         origin: Origin::Operation { operation: OperationId::from_random([2; 10]) },
         member: "lab2".into(),
         etcd_cluster: "cafe".into(),
@@ -41,15 +34,9 @@ pub(crate) fn snapshot() -> Snapshot {
         bytes: Wide(8224),
         expected: Wide(8224),
         sha256: "ab".repeat(32),
-        sealed_by_etcd: Some(true),
         content: Some(Content { keys: Wide(3), digest: "cd".repeat(32) }),
-        encrypted: false,
-        locked: false,
-        refused: false,
-        alarms: None,
-        omits_v2_data: false,
         protected: true,
-        problem: String::new(),
+        ..quorate_domain::fixtures::snapshot()
     }
 }
 
@@ -193,19 +180,12 @@ pub(crate) fn view(name: &str, voters: u8, healthy: u8) -> ClusterView {
         name: name.into(),
         seq: 7.into(),
         taken_at: Timestamp(1_700_000_000_000),
-        scheme: Scheme::Http,
-        reach: Reach::Direct,
-        cluster_id_hex: None,
         members: (1..=voters).map(|n| member(n, n <= healthy)).collect(),
         leader: (healthy * 2 > voters).then_some(MemberId(1)),
         tolerance: Tolerance::of(voters.into(), healthy.into()),
-        alarms: Vec::new(),
         quota: Some((2 << 30).into()),
-        no_quorum_since: None,
-        operation: None,
-        unfenced: Vec::new(),
-        tick_millis: 1000,
         notes: Default::default(),
+        ..quorate_domain::fixtures::cluster_view()
     }
 }
 
@@ -258,16 +238,14 @@ fn member(n: u8, answers: bool) -> MemberView {
             Reachability::Unreachable { since, reason: "no answer in 1 s".into() }
         },
         status: Some(MemberStatus {
-            version: "3.5.16".into(),
             db_size: (18 << 20).into(),
             db_size_in_use: (9 << 20).into(),
-            leader: Some(MemberId(1)),
             raft_term: 19.into(),
             raft_index: 1923.into(),
             raft_applied: 1923.into(),
             revision: 19_204.into(),
-            errors: Vec::new(),
             answer_micros: 2500,
+            ..quorate_domain::fixtures::member_status()
         }),
         last_seen: Some(since),
         unit: None,
@@ -298,19 +276,9 @@ pub(crate) fn host(n: u8) -> HostSummary {
         id: HostId::from_random([n; 10]),
         name: format!("lab{n}"),
         address: format!("10.77.0.1{n}"),
-        port: 22,
-        user: "root".into(),
-        jump: None,
-        key: None,
-        labels: Vec::new(),
-        elevation: Elevation::Root,
-        has_password: false,
         trust: Trust::Trusted { keys: Vec::new(), ca: None },
         contact: Contact::Ok { at: Timestamp(0) },
-        facts: None,
-        cluster: None,
-        operation: None,
-        created_at: Timestamp(0),
+        ..quorate_domain::fixtures::host()
     }
 }
 
@@ -318,19 +286,11 @@ pub(crate) fn host(n: u8) -> HostSummary {
 pub(crate) fn operation(n: u8) -> OperationSummary {
     OperationSummary {
         id: OperationId::from_random([n; 10]),
-        kind: "install_cluster".into(),
-        title: "Install demo".into(),
-        state: OperationState::Running,
-        cluster: None,
-        actor: "anna".into(),
-        approved_by: String::new(),
-        started_at: Timestamp(0),
         updated_at: Timestamp(10),
         steps_done: 1,
-        steps_total: 9,
         current: "start etcd".into(),
         reason: "lab2 does not answer".into(),
-        soaked: None,
+        ..quorate_domain::fixtures::operation()
     }
 }
 
@@ -382,21 +342,7 @@ pub(crate) fn plan() -> PlanView {
 pub(crate) fn approval() -> ApprovalRequest {
     ApprovalRequest {
         id: ApprovalId::from_random([8; 10]),
-        cluster: ClusterId::from_random([1; 10]),
-        cluster_name: "demo".into(),
-        kind: "rolling_restart".into(),
-        class: OperationClass::Dangerous,
-        title: "demo: rolling restart".into(),
-        digest: "7f3a".into(),
-        state: ApprovalState::Open,
-        requested_by: "anna".into(),
-        user: UserId::from_random([1; 10]),
-        reason: "kernel".into(),
-        requested_at: Timestamp(1_000),
         expires_at: Timestamp(86_401_000),
-        decided_by: String::new(),
-        decided_at: None,
-        decision: String::new(),
-        operation: None,
+        ..quorate_domain::fixtures::approval_request()
     }
 }

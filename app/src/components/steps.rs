@@ -224,22 +224,7 @@ mod tests {
     use {LogKind as K, OperationState as O, StepState as S};
 
     fn summary(state: O, at: i64) -> OperationSummary {
-        OperationSummary {
-            id: OperationId::from_random([1; 10]),
-            kind: "install_cluster".into(),
-            title: "Install demo".into(),
-            state,
-            cluster: None,
-            actor: "anna".into(),
-            approved_by: String::new(),
-            started_at: Timestamp(0),
-            updated_at: Timestamp(at),
-            steps_done: 0,
-            steps_total: 2,
-            current: String::new(),
-            reason: String::new(),
-            soaked: None,
-        }
+        OperationSummary { state, updated_at: Timestamp(at), steps_total: 2, ..quorate_domain::fixtures::operation() }
     }
 
     fn run(role: Role) -> Run {

@@ -139,19 +139,13 @@ mod tests {
     fn operation(n: u8, state: OperationState, started: i64) -> OperationSummary {
         OperationSummary {
             id: OperationId::from_random([n; 10]),
-            kind: "install_cluster".into(),
-            title: "Install demo".into(),
             state,
-            cluster: None,
-            actor: "anna".into(),
-            approved_by: String::new(),
             started_at: Timestamp(started),
             updated_at: Timestamp(started + 500),
             steps_done: 1,
-            steps_total: 9,
             current: "start etcd".into(),
             reason: "lab2 does not answer".into(),
-            soaked: None,
+            ..quorate_domain::fixtures::operation()
         }
     }
 

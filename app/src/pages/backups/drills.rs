@@ -114,22 +114,7 @@ mod tests {
 
     #[test]
     fn a_drill_says_how_it_ended_and_how_long_it_took() {
-        let mut drill = Drill {
-            id: DrillId::from_random([7; 10]),
-            snapshot: SnapshotId::from_random([4; 10]),
-            snapshot_name: "x.db".into(),
-            cluster: None,
-            at: Timestamp(0),
-            ended_at: None,
-            recovered_millis: None,
-            content: None,
-            problem: String::new(),
-            actor: "console".into(),
-            host: None,
-            host_name: String::new(),
-            left: false,
-            cancelled: false,
-        };
+        let mut drill = Drill { ..quorate_domain::fixtures::drill() };
         assert_eq!(result_cell(&drill).search_text(), "running");
         assert!(matches!(row(&drill, true).cells.last(), Some(Cell::Actions(_))), "it can be cancelled");
         assert_eq!(row(&drill, false).cells.last(), Some(&Cell::Empty));

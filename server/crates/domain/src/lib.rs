@@ -12,6 +12,8 @@ pub mod cluster;
 pub mod config;
 pub mod console_backup;
 pub mod etcd_conf;
+#[cfg(any(test, feature = "fixtures"))]
+pub mod fixtures;
 pub mod fleet;
 pub mod host;
 pub mod host_ca;

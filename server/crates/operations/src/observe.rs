@@ -336,16 +336,11 @@ mod tests {
             cluster_id: 7,
             is_learner: false,
             status: MemberStatus {
-                version: "3.5.16".into(),
-                db_size: Wide(0),
-                db_size_in_use: Wide(0),
                 leader: Some(MemberId(leader)),
                 raft_term: Wide(term),
                 raft_index: Wide(applied),
                 raft_applied: Wide(applied),
-                revision: Wide(1),
-                errors: Vec::new(),
-                answer_micros: 1,
+                ..quorate_domain::fixtures::member_status()
             },
             quota: None,
         }

@@ -33,29 +33,11 @@ impl Keys {
             self.json(Method::POST, "/hosts", new).await[0]["id"].as_str().expect("id").parse().expect("id");
         let etcd = EtcdFacts { conf: Some("initial-cluster: m0=http://10.0.0.1:2380".into()), ..EtcdFacts::default() };
         let facts = HostFacts {
-            taken_at: Timestamp(0),
             hostname: "carrier".into(),
-            os: "Debian".into(),
-            machine: "x86_64".into(),
-            arch: Some(Arch::Amd64),
-            kernel: "6".into(),
-            systemd: Some(252),
-            cpus: 2,
-            memory: Wide(4 << 30),
-            selinux: "absent".into(),
-            selinux_config: String::new(),
-            clock_offset_millis: 3,
-            root: true,
-            data_free: Wide(8 << 30),
-            data_size: Wide(16 << 30),
-            bin_free: Wide(8 << 30),
-            curl: true,
-            tar: true,
             etcd,
             ports_in_use: vec![PortInUse { port: 2379, process: Some("etcd".into()) }],
             addresses: vec!["10.0.0.1".into()],
-            disk: None,
-            packages: None,
+            ..quorate_domain::fixtures::host_facts()
         };
         let store = self.app.beside().await;
         let mut record = store.clusters().await.expect("clusters").remove(0);

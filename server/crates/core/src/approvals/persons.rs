@@ -172,23 +172,13 @@ mod tests {
 
     fn request(of: &UserId) -> ApprovalRequest {
         ApprovalRequest {
-            id: ApprovalId::from_random([1; 10]),
             cluster: ClusterId::from_random([2; 10]),
-            cluster_name: "demo".into(),
-            kind: "rolling_restart".into(),
-            class: OperationClass::Dangerous,
             title: "demo: restart".into(),
             digest: "d".into(),
-            state: ApprovalState::Open,
-            requested_by: "anna".into(),
             user: of.clone(),
             reason: "why".into(),
             requested_at: Timestamp(i64::MAX - 1),
-            expires_at: Timestamp(i64::MAX),
-            decided_by: String::new(),
-            decided_at: None,
-            decision: String::new(),
-            operation: None,
+            ..quorate_domain::fixtures::approval_request()
         }
     }
 

@@ -12,24 +12,7 @@ use quorate_operations::plan::{Lane, Step};
 use quorate_testkit::until::until;
 
 fn host() -> HostSummary {
-    HostSummary {
-        id: HostId::from_random([1; 10]),
-        name: "lab3".into(),
-        address: "10.77.0.13".into(),
-        port: 22,
-        user: "root".into(),
-        jump: None,
-        key: None,
-        labels: Vec::new(),
-        elevation: Elevation::Root,
-        has_password: false,
-        trust: Trust::Trusted { keys: vec![], ca: None },
-        contact: Contact::Never,
-        facts: None,
-        cluster: None,
-        operation: None,
-        created_at: Timestamp(0),
-    }
+    HostSummary { ..quorate_domain::fixtures::host() }
 }
 
 fn task() -> HostTask {

@@ -10,16 +10,12 @@ use quorate_domain::{
 /// A voter that answers and has applied so many of 10,000 entries.
 pub(crate) fn member(id: u64, applied: u64) -> MemberView {
     let status = MemberStatus {
-        version: "3.5.16".into(),
         db_size: Wide(4096),
         db_size_in_use: Wide(4096),
-        leader: Some(MemberId(1)),
-        raft_term: Wide(2),
         raft_index: Wide(10_000),
         raft_applied: Wide(applied),
         revision: Wide(5),
-        errors: Vec::new(),
-        answer_micros: 1,
+        ..quorate_domain::fixtures::member_status()
     };
     MemberView {
         id: MemberId(id),
@@ -37,23 +33,5 @@ pub(crate) fn member(id: u64, applied: u64) -> MemberView {
 
 /// A cluster of these.
 pub(crate) fn view(members: Vec<MemberView>) -> ClusterView {
-    ClusterView {
-        id: ClusterId::from_random([1; 10]),
-        name: "demo".into(),
-        seq: Wide(1),
-        taken_at: Timestamp(1),
-        scheme: Scheme::Http,
-        reach: Reach::Direct,
-        cluster_id_hex: None,
-        members,
-        leader: Some(MemberId(1)),
-        tolerance: Tolerance { voters: 3, healthy: 3, quorum: 2 },
-        alarms: Vec::new(),
-        quota: None,
-        no_quorum_since: None,
-        operation: None,
-        unfenced: Vec::new(),
-        tick_millis: 1000,
-        notes: Default::default(),
-    }
+    ClusterView { members, notes: Default::default(), ..quorate_domain::fixtures::cluster_view() }
 }

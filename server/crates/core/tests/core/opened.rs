@@ -71,29 +71,16 @@ impl Bench {
             id: SnapshotId::from_random(id),
             vault: vault.id,
             cluster: Some(self.cluster()),
-            roles_of: None,
             cluster_name: "orders".into(),
             name: name.into(),
             state: SnapshotState::Taking,
             at: Timestamp(1),
-            actor: "anna".into(),
-            origin: Origin::Asked,
             member: "m0".into(),
-            etcd_cluster: String::new(),
             version: VERSION.parse().ok(),
-            revision: None,
             bytes: Wide(bytes.len() as u64),
             expected: Wide(bytes.len() as u64),
             sha256: hex::encode(Sha256::digest(&bytes)),
-            sealed_by_etcd: Some(true),
-            content: None,
-            encrypted: false,
-            locked: false,
-            refused: false,
-            alarms: None,
-            omits_v2_data: false,
-            protected: false,
-            problem: String::new(),
+            ..quorate_domain::fixtures::snapshot()
         };
         let mut tx = self.store.begin().await.expect("a change");
         tx.insert_snapshot(&snapshot).await.expect("inserted");
@@ -248,15 +235,8 @@ async fn a_drill_that_an_ended_console_left_says_so() {
         snapshot_name: "one.db".into(),
         cluster: Some(bench.cluster()),
         at: Timestamp(1),
-        ended_at: None,
-        recovered_millis: None,
-        content: None,
-        problem: String::new(),
         actor: "anna".into(),
-        host: None,
-        host_name: String::new(),
-        left: false,
-        cancelled: false,
+        ..quorate_domain::fixtures::drill()
     };
     let mut tx = bench.store.begin().await.expect("a change");
     tx.insert_drill(&drill).await.expect("inserted");

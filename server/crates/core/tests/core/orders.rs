@@ -24,16 +24,11 @@ pub fn record(etcd: &EtcdCluster) -> ClusterRecord {
     };
     ClusterRecord {
         id: ClusterId::from_random([7; 10]),
-        name: "orders".into(),
-        scheme: Scheme::Http,
-        reach: Reach::Direct,
         version: VERSION.parse::<Version>().expect("version"),
         token: etcd.token().to_owned(),
-        quota: Wide(2 << 30),
         members: (0..etcd.len()).map(member).collect(),
-        created_at: Timestamp(0),
         adopted: true,
-        access: None,
+        ..quorate_domain::fixtures::cluster_record()
     }
 }
 

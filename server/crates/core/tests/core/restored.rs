@@ -30,24 +30,7 @@ fn cluster(n: u8) -> ClusterId {
 }
 
 fn host() -> HostSummary {
-    HostSummary {
-        id: HostId::from_random([1; 10]),
-        name: "lab3".into(),
-        address: "127.0.0.1".into(),
-        port: 9,
-        user: "root".into(),
-        jump: None,
-        key: None,
-        labels: Vec::new(),
-        elevation: Elevation::Root,
-        has_password: false,
-        trust: Trust::Trusted { keys: vec![], ca: None },
-        contact: Contact::Never,
-        facts: None,
-        cluster: None,
-        operation: None,
-        created_at: Timestamp(0),
-    }
+    HostSummary { address: "127.0.0.1".into(), port: 9, ..quorate_domain::fixtures::host() }
 }
 
 /// One operation in each state in which it is unfinished, and one that has ended.
@@ -90,23 +73,11 @@ async fn operations(store: &Store) {
 /// A request that waits for a second person.
 fn asked() -> ApprovalRow {
     let request = ApprovalRequest {
-        id: ApprovalId::from_random([1; 10]),
         cluster: cluster(9),
         cluster_name: "orders".into(),
-        kind: "rolling_restart".into(),
-        class: OperationClass::Dangerous,
         title: "orders: rolling restart".into(),
-        digest: "7f3a".into(),
-        state: ApprovalState::Open,
-        requested_by: "anna".into(),
-        user: UserId::from_random([1; 10]),
-        reason: "kernel".into(),
         requested_at: Timestamp(3),
-        expires_at: Timestamp(i64::MAX),
-        decided_by: String::new(),
-        decided_at: None,
-        decision: String::new(),
-        operation: None,
+        ..quorate_domain::fixtures::approval_request()
     };
     ApprovalRow { request, params: "{}".into(), view: "{}".into(), token: None }
 }
@@ -115,16 +86,11 @@ fn asked() -> ApprovalRow {
 async fn rest(store: &Store, vault: &VaultId) {
     let record = ClusterRecord {
         id: cluster(9),
-        name: "orders".into(),
-        scheme: Scheme::Http,
-        reach: Reach::Direct,
-        version: Version::new(3, 5, 16),
         token: "token".into(),
         quota: Wide(1),
         members: vec![],
-        created_at: Timestamp(0),
         adopted: true,
-        access: None,
+        ..quorate_domain::fixtures::cluster_record()
     };
     let given = NewSchedule {
         vault: vault.clone(),
@@ -149,30 +115,11 @@ async fn rest(store: &Store, vault: &VaultId) {
     let snapshot = Snapshot {
         id: SnapshotId::from_random([1; 10]),
         vault: vault.clone(),
-        cluster: None,
-        roles_of: None,
         cluster_name: "orders".into(),
         name: "20261101-000000-orders-etcd-backup.db".into(),
         state: SnapshotState::Taking,
-        at: Timestamp(5),
-        actor: "anna".into(),
-        origin: Origin::Asked,
-        member: String::new(),
-        etcd_cluster: String::new(),
-        version: None,
-        revision: None,
-        bytes: Wide(0),
-        expected: Wide(0),
-        sha256: String::new(),
         sealed_by_etcd: None,
-        content: None,
-        encrypted: false,
-        locked: false,
-        refused: false,
-        alarms: None,
-        omits_v2_data: false,
-        protected: false,
-        problem: String::new(),
+        ..quorate_domain::fixtures::snapshot()
     };
     let task = HostTask {
         id: HostTaskId::from_random([1; 10]),

@@ -63,15 +63,8 @@ async fn running(stage: &Stage, n: u8, of: &Snapshot) -> Drill {
         snapshot_name: of.name.clone(),
         cluster: of.cluster.clone(),
         at: stage.clock_now(),
-        ended_at: None,
-        recovered_millis: None,
-        content: None,
-        problem: String::new(),
         actor: "anna".into(),
-        host: None,
-        host_name: String::new(),
-        left: false,
-        cancelled: false,
+        ..quorate_domain::fixtures::drill()
     };
     let mut tx = stage.store.begin().await.expect("a change");
     tx.insert_drill(&drill).await.expect("inserted");

@@ -136,27 +136,16 @@ mod tests {
             user: UserId::from_random([1; 10]),
         };
         ClusterView {
-            id: ClusterId::from_random([1; 10]),
             name: "Orders".into(),
             seq: 1.into(),
-            taken_at: Timestamp(1),
-            scheme: Scheme::Http,
-            reach: Reach::Direct,
-            cluster_id_hex: None,
             members: vec![member],
-            leader: Some(MemberId(1)),
             tolerance: Tolerance::of(1, 1),
-            alarms: Vec::new(),
-            quota: None,
-            no_quorum_since: None,
-            operation: None,
-            unfenced: Vec::new(),
-            tick_millis: 1000,
             notes: ClusterNotes {
                 labels: vec!["env=prod".into(), "team=db".into()],
                 maintenance: Some(maintenance),
                 ..ClusterNotes::default()
             },
+            ..crate::fixtures::cluster_view()
         }
     }
 

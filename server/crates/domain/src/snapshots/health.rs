@@ -123,32 +123,14 @@ mod tests {
 
     fn snapshot(at: i64, state: SnapshotState) -> Snapshot {
         Snapshot {
-            id: SnapshotId::from_random([4; 10]),
             vault: VaultId::from_random([3; 10]),
-            cluster: None,
-            roles_of: None,
             cluster_name: "orders".into(),
             name: "x.db".into(),
             state,
             at: Timestamp(at),
-            actor: "anna".into(),
-            origin: Origin::Asked,
-            member: String::new(),
-            etcd_cluster: String::new(),
-            version: None,
-            revision: None,
-            bytes: Wide(0),
-            expected: Wide(0),
-            sha256: String::new(),
             sealed_by_etcd: None,
-            content: None,
-            encrypted: false,
-            locked: false,
-            refused: false,
-            alarms: None,
-            omits_v2_data: false,
-            protected: false,
             problem: if state == SnapshotState::Failed { "the disk is full".into() } else { String::new() },
+            ..crate::fixtures::snapshot()
         }
     }
 
@@ -159,19 +141,10 @@ mod tests {
     fn drill(problem: &str, content: Option<Content>) -> Drill {
         Drill {
             id: DrillId::from_random([1; 10]),
-            snapshot: SnapshotId::from_random([4; 10]),
-            snapshot_name: "x.db".into(),
-            cluster: None,
-            at: Timestamp(0),
             ended_at: Some(Timestamp(1)),
-            recovered_millis: None,
             content,
             problem: problem.into(),
-            actor: "console".into(),
-            host: None,
-            host_name: String::new(),
-            left: false,
-            cancelled: false,
+            ..crate::fixtures::drill()
         }
     }
 

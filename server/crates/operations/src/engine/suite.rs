@@ -360,19 +360,8 @@ fn registered(id: &HostId, n: usize) -> HostSummary {
         id: id.clone(),
         name: format!("host{n}"),
         address: format!("10.0.0.{n}"),
-        port: 22,
-        user: "root".into(),
-        jump: None,
-        key: None,
-        labels: Vec::new(),
-        elevation: Elevation::Root,
-        has_password: false,
         trust: Trust::Waiting { offered: vec![] },
-        contact: Contact::Never,
-        facts: None,
-        cluster: None,
-        operation: None,
-        created_at: Timestamp(0),
+        ..quorate_domain::fixtures::host()
     }
 }
 

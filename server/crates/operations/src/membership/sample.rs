@@ -34,15 +34,10 @@ pub(crate) fn scene(size: u8, down: &[u8]) -> PlanningContext {
     let record = ClusterRecord {
         id: ClusterId::from_random([9; 10]),
         name: "demo".into(),
-        scheme: Scheme::Http,
-        reach: Reach::Direct,
-        version: Version::new(3, 5, 16),
         token: "demo-1".into(),
         quota: (2 << 30).into(),
         members: seats.iter().filter_map(|seat| seat.record.clone()).collect(),
-        created_at: Timestamp(0),
-        adopted: false,
-        access: None,
+        ..quorate_domain::fixtures::cluster_record()
     };
     PlanningContext { record, seats, roster, seen: Ok(seen), gone: Vec::new() }
 }
@@ -66,15 +61,9 @@ pub(crate) fn learner(size: u8, version: &str) -> PlanningContext {
 fn status(member: &ListedMember, leader: Option<MemberId>, version: &str) -> StatusReply {
     let status = MemberStatus {
         version: version.into(),
-        db_size: Wide(0),
-        db_size_in_use: Wide(0),
         leader,
         raft_term: Wide(1),
-        raft_index: Wide(1),
-        raft_applied: Wide(1),
-        revision: Wide(1),
-        errors: Vec::new(),
-        answer_micros: 1,
+        ..quorate_domain::fixtures::member_status()
     };
     StatusReply { member_id: member.id, cluster_id: 7, is_learner: member.is_learner, status, quota: None }
 }

@@ -13,20 +13,12 @@ fn row(n: u8, cluster_name: &str) -> ApprovalRow {
         id: ApprovalId::from_random([n; 10]),
         cluster: cluster_id(cluster_name),
         cluster_name: cluster_name.into(),
-        kind: "rolling_restart".into(),
-        class: OperationClass::Dangerous,
         title: format!("{cluster_name}: rolling restart"),
         digest: format!("digest {n}"),
-        state: ApprovalState::Open,
-        requested_by: "anna".into(),
         user: user("anna").id,
-        reason: "kernel".into(),
         requested_at: Timestamp(10),
         expires_at: Timestamp(100),
-        decided_by: String::new(),
-        decided_at: None,
-        decision: String::new(),
-        operation: None,
+        ..quorate_domain::fixtures::approval_request()
     };
     ApprovalRow { request, params: "{}".into(), view: "{}".into(), token: None }
 }

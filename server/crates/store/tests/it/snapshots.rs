@@ -35,29 +35,12 @@ pub fn snapshot(n: u8) -> Snapshot {
         id: SnapshotId::from_random([n; 10]),
         vault: vault("disk", 1).vault.id,
         cluster: Some(cluster_id("demo")),
-        roles_of: None,
-        cluster_name: "demo".into(),
         name: format!("{n}-etcd-backup.db"),
         state: SnapshotState::Taking,
         at: Timestamp(i64::from(n)),
-        actor: "anna".into(),
-        origin: Origin::Asked,
-        member: String::new(),
-        etcd_cluster: String::new(),
-        version: None,
-        revision: None,
-        bytes: Wide(0),
         expected: Wide(1000),
-        sha256: String::new(),
         sealed_by_etcd: None,
-        content: None,
-        encrypted: false,
-        locked: false,
-        refused: false,
-        alarms: None,
-        omits_v2_data: false,
-        protected: false,
-        problem: String::new(),
+        ..quorate_domain::fixtures::snapshot()
     }
 }
 
@@ -78,15 +61,7 @@ pub fn drill(n: u8) -> Drill {
         snapshot_name: "1.db".into(),
         cluster: Some(cluster_id("demo")),
         at: Timestamp(i64::from(n)),
-        ended_at: None,
-        recovered_millis: None,
-        content: None,
-        problem: String::new(),
-        actor: "console".into(),
-        host: None,
-        host_name: String::new(),
-        left: false,
-        cancelled: false,
+        ..quorate_domain::fixtures::drill()
     }
 }
 

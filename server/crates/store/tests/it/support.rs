@@ -110,19 +110,11 @@ pub fn host(name: &str) -> HostSummary {
         id: host_id(name),
         name: name.into(),
         address: format!("{name}.example.net"),
-        port: 22,
         user: "ops".into(),
-        jump: None,
-        key: None,
-        labels: Vec::new(),
         elevation: Elevation::Sudo,
-        has_password: false,
         trust: Trust::Waiting { offered: vec![] },
-        contact: Contact::Never,
-        facts: None,
-        cluster: None,
-        operation: None,
         created_at: Timestamp(1),
+        ..quorate_domain::fixtures::host()
     }
 }
 
@@ -149,15 +141,12 @@ pub fn cluster(name: &str, hosts: &[HostId]) -> ClusterRecord {
     ClusterRecord {
         id: cluster_id(name),
         name: name.into(),
-        scheme: Scheme::Http,
         reach: Reach::Ssh,
-        version: Version::new(3, 5, 16),
         token: "token-1".into(),
         quota: Wide(u64::MAX),
         members: hosts.iter().enumerate().map(member).collect(),
         created_at: Timestamp(7),
-        adopted: false,
-        access: None,
+        ..quorate_domain::fixtures::cluster_record()
     }
 }
 

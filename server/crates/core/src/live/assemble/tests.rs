@@ -20,19 +20,7 @@ pub(in crate::live) fn record(size: u8) -> ClusterRecord {
         data_dir: "/var/lib/etcd".into(),
         layout: Default::default(),
     };
-    ClusterRecord {
-        id: ClusterId::from_random([1; 10]),
-        name: "orders".into(),
-        scheme: Scheme::Http,
-        reach: Reach::Direct,
-        version: Version::new(3, 5, 16),
-        token: "t".into(),
-        quota: Wide(2 << 30),
-        members: (1..=size).map(member).collect(),
-        created_at: Timestamp(0),
-        adopted: false,
-        access: None,
-    }
+    ClusterRecord { members: (1..=size).map(member).collect(), ..quorate_domain::fixtures::cluster_record() }
 }
 
 /// What a member says in a test: follows `leader` in `term`.
@@ -68,16 +56,12 @@ impl Stage {
             is_learner: false,
             quota: None,
             status: MemberStatus {
-                version: "3.5.16".into(),
                 db_size: Wide(1),
                 db_size_in_use: Wide(1),
                 leader: says.1.map(|n| MemberId(n.into())),
                 raft_term: Wide(says.0),
-                raft_index: Wide(1),
-                raft_applied: Wide(1),
-                revision: Wide(1),
-                errors: Vec::new(),
                 answer_micros: 900,
+                ..quorate_domain::fixtures::member_status()
             },
         }
     }

@@ -40,19 +40,11 @@ fn seq(message: Option<LiveMessage>) -> u64 {
 fn operation(n: u8, state: OperationState) -> LiveMessage {
     let summary = OperationSummary {
         id: OperationId::from_random([n; 10]),
-        kind: "install_cluster".into(),
         title: String::new(),
         state,
-        cluster: None,
         actor: String::new(),
-        approved_by: String::new(),
-        started_at: Timestamp(0),
-        updated_at: Timestamp(0),
-        steps_done: 0,
         steps_total: 0,
-        current: String::new(),
-        reason: String::new(),
-        soaked: None,
+        ..quorate_domain::fixtures::operation()
     };
     LiveMessage::Operation { summary, steps: Vec::new(), entry: None }
 }

@@ -11,15 +11,9 @@ fn status(version: &str) -> StatusReply {
         is_learner: false,
         status: MemberStatus {
             version: version.into(),
-            db_size: Wide(0),
-            db_size_in_use: Wide(0),
-            leader: Some(MemberId(1)),
-            raft_term: Wide(2),
             raft_index: Wide(9),
             raft_applied: Wide(9),
-            revision: Wide(1),
-            errors: Vec::new(),
-            answer_micros: 1,
+            ..quorate_domain::fixtures::member_status()
         },
         quota: None,
     }

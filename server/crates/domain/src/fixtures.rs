@@ -1,0 +1,218 @@
+//! Base values for tests in all crates. A test overrides the fields it depends on with struct update syntax.
+
+use crate::{
+    approval::{ApprovalRequest, ApprovalState},
+    cluster::{ClusterRecord, ClusterView, MemberStatus, Reach, Scheme},
+    fleet::ClusterNotes,
+    host::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust},
+    ids::{ApprovalId, ClusterId, DrillId, HostId, MemberId, OperationId, SnapshotId, UserId, VaultId},
+    operation::{OperationState, OperationSummary},
+    plan::OperationClass,
+    quorum::Tolerance,
+    snapshots::{Drill, Origin, Snapshot, SnapshotState},
+    time::Timestamp,
+    version::{Arch, Version},
+    wide::Wide,
+};
+
+/// A verified snapshot with no content.
+pub fn snapshot() -> Snapshot {
+    Snapshot {
+        id: SnapshotId::from_random([4; 10]),
+        vault: VaultId::from_random([5; 10]),
+        cluster: None,
+        roles_of: None,
+        cluster_name: "demo".into(),
+        name: "demo.db".into(),
+        state: SnapshotState::Good,
+        at: Timestamp(5),
+        actor: "anna".into(),
+        origin: Origin::Asked,
+        member: String::new(),
+        etcd_cluster: String::new(),
+        version: None,
+        revision: None,
+        bytes: Wide(0),
+        expected: Wide(0),
+        sha256: String::new(),
+        sealed_by_etcd: Some(true),
+        content: None,
+        encrypted: false,
+        locked: false,
+        refused: false,
+        alarms: None,
+        omits_v2_data: false,
+        protected: false,
+        problem: String::new(),
+    }
+}
+
+/// A restore drill that is still running.
+pub fn drill() -> Drill {
+    Drill {
+        id: DrillId::from_random([7; 10]),
+        snapshot: SnapshotId::from_random([4; 10]),
+        snapshot_name: "x.db".into(),
+        cluster: None,
+        at: Timestamp(0),
+        ended_at: None,
+        recovered_millis: None,
+        content: None,
+        problem: String::new(),
+        actor: "console".into(),
+        host: None,
+        host_name: String::new(),
+        left: false,
+        cancelled: false,
+    }
+}
+
+/// A trusted host that has never been contacted.
+pub fn host() -> HostSummary {
+    HostSummary {
+        id: HostId::from_random([1; 10]),
+        name: "lab3".into(),
+        address: "10.77.0.13".into(),
+        port: 22,
+        user: "root".into(),
+        jump: None,
+        key: None,
+        labels: Vec::new(),
+        elevation: Elevation::Root,
+        has_password: false,
+        trust: Trust::Trusted { keys: vec![], ca: None },
+        contact: Contact::Never,
+        facts: None,
+        cluster: None,
+        operation: None,
+        created_at: Timestamp(0),
+    }
+}
+
+/// A Debian host without etcd that passes every preflight check.
+pub fn host_facts() -> HostFacts {
+    HostFacts {
+        taken_at: Timestamp(0),
+        hostname: "lab1".into(),
+        os: "Debian".into(),
+        machine: "x86_64".into(),
+        arch: Some(Arch::Amd64),
+        kernel: "6".into(),
+        systemd: Some(252),
+        cpus: 2,
+        memory: Wide(4 << 30),
+        selinux: "absent".into(),
+        selinux_config: String::new(),
+        clock_offset_millis: 3,
+        root: true,
+        data_free: Wide(8 << 30),
+        data_size: Wide(16 << 30),
+        bin_free: Wide(8 << 30),
+        curl: true,
+        tar: true,
+        etcd: EtcdFacts::default(),
+        ports_in_use: vec![],
+        addresses: vec!["10.77.0.11".into()],
+        disk: None,
+        packages: None,
+    }
+}
+
+/// The status of an empty member that follows member 1.
+pub fn member_status() -> MemberStatus {
+    MemberStatus {
+        version: "3.5.16".into(),
+        db_size: Wide(0),
+        db_size_in_use: Wide(0),
+        leader: Some(MemberId(1)),
+        raft_term: Wide(2),
+        raft_index: Wide(1),
+        raft_applied: Wide(1),
+        revision: Wide(1),
+        errors: Vec::new(),
+        answer_micros: 1,
+    }
+}
+
+/// A view of a cluster with quorum. The member list is empty.
+pub fn cluster_view() -> ClusterView {
+    ClusterView {
+        id: ClusterId::from_random([1; 10]),
+        name: "demo".into(),
+        seq: Wide(1),
+        taken_at: Timestamp(1),
+        scheme: Scheme::Http,
+        reach: Reach::Direct,
+        cluster_id_hex: None,
+        members: Vec::new(),
+        leader: Some(MemberId(1)),
+        tolerance: Tolerance { voters: 3, healthy: 3, quorum: 2 },
+        alarms: Vec::new(),
+        quota: None,
+        no_quorum_since: None,
+        operation: None,
+        unfenced: Vec::new(),
+        tick_millis: 1000,
+        notes: ClusterNotes::default(),
+    }
+}
+
+/// An installed cluster. The member list is empty.
+pub fn cluster_record() -> ClusterRecord {
+    ClusterRecord {
+        id: ClusterId::from_random([1; 10]),
+        name: "orders".into(),
+        scheme: Scheme::Http,
+        reach: Reach::Direct,
+        version: Version::new(3, 5, 16),
+        token: "t".into(),
+        quota: Wide(2 << 30),
+        members: Vec::new(),
+        created_at: Timestamp(0),
+        adopted: false,
+        access: None,
+    }
+}
+
+/// An installation that has just started.
+pub fn operation() -> OperationSummary {
+    OperationSummary {
+        id: OperationId::from_random([1; 10]),
+        kind: "install_cluster".into(),
+        title: "Install demo".into(),
+        state: OperationState::Running,
+        cluster: None,
+        actor: "anna".into(),
+        approved_by: String::new(),
+        started_at: Timestamp(0),
+        updated_at: Timestamp(0),
+        steps_done: 0,
+        steps_total: 9,
+        current: String::new(),
+        reason: String::new(),
+        soaked: None,
+    }
+}
+
+/// An open request for a rolling restart.
+pub fn approval_request() -> ApprovalRequest {
+    ApprovalRequest {
+        id: ApprovalId::from_random([1; 10]),
+        cluster: ClusterId::from_random([1; 10]),
+        cluster_name: "demo".into(),
+        kind: "rolling_restart".into(),
+        class: OperationClass::Dangerous,
+        title: "demo: rolling restart".into(),
+        digest: "7f3a".into(),
+        state: ApprovalState::Open,
+        requested_by: "anna".into(),
+        user: UserId::from_random([1; 10]),
+        reason: "kernel".into(),
+        requested_at: Timestamp(1_000),
+        expires_at: Timestamp(i64::MAX),
+        decided_by: String::new(),
+        decided_at: None,
+        decision: String::new(),
+        operation: None,
+    }
+}
