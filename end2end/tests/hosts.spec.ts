@@ -103,6 +103,10 @@ test("wrong lines are named by their number, and kept for correction", async ({ 
     await expect(field(page)).toHaveAccessibleDescription(complaint);
   }
   await shotsWideAndNarrow(page, "hosts-add-wrong");
+  await field(page).fill(`[etcd]\ndb1 ansible_host=${one.address} ansible_become_password=example\n[all:vars]\nansible_user=ops`);
+  await expect(page.getByText("Ignored variables: ansible_become_password", { exact: true })).toBeVisible();
+  await expect(page.getByRole("button", { name: "Add 1 host", exact: true })).toBeVisible();
+  await shotsWideAndNarrow(page, "hosts-add-inventory");
   // What only the console knows is said at the line, too.
   await field(page).fill(`${one.target} ${one.name}\n\n${one.target} again`);
   await page.getByRole("button", { name: "Add 2 hosts" }).click();

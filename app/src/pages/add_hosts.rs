@@ -23,70 +23,33 @@ use crate::{
 use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
 use quorate_domain::{
-    HostId, Problem, SshKeyId,
-    fleet::tidy_labels,
-    host::{ConsoleKey, Elevation, NewHost},
-    names::{SshTarget, check_name},
+    Problem,
+    host::{ConsoleKey, NewHost},
+    host_list::HostList,
 };
 
-/// What the pasted text came to.
-#[derive(Clone, Debug, PartialEq, Default)]
-struct Lines {
-    /// (line number, host)
-    hosts: Vec<(usize, NewHost)>,
-    /// (line number, what is wrong)
-    wrong: Vec<(usize, String)>,
+/// The parser's errors, with their line numbers.
+fn parse_errors(list: &HostList) -> Option<String> {
+    let all: Vec<String> = list.errors.iter().map(|(n, why)| format!("Line {n}: {why}")).collect();
+    (!all.is_empty()).then(|| all.join(". "))
 }
 
-/// Reads `[user@]host[:port] [name] [key=value …]` lines; empty ones and `#` comments are left out.
-fn parse(text: &str, elevation: Option<Elevation>, jump: Option<HostId>, key: Option<SshKeyId>) -> Lines {
-    let mut lines = Lines::default();
-    for (i, line) in text.lines().enumerate() {
-        let line = line.split('#').next().unwrap_or_default();
-        let mut words = line.split_whitespace();
-        let Some(target) = words.next() else { continue };
-        let (labels, names): (Vec<String>, Vec<String>) = words.map(str::to_owned).partition(|word| word.contains('='));
-        let checked = SshTarget::parse(target).and_then(|_| match names.as_slice() {
-            [] => Ok(()),
-            [name] => check_name(name),
-            _ => Err("Give a target and, if you like, one name and labels such as env=prod".into()),
-        });
-        match checked.and_then(|()| tidy_labels(&labels)) {
-            Ok(labels) => {
-                let (target, name) = (target.into(), names.into_iter().next().unwrap_or_default());
-                let (jump, key) = (jump.clone(), key.clone());
-                lines.hosts.push((i + 1, NewHost { target, name, elevation, jump, key, labels }));
-            }
-            Err(why) => lines.wrong.push((i + 1, why)),
-        }
-    }
-    lines
-}
-
-impl Lines {
-    /// `line 2: …` for each wrong one.
-    fn complaint(&self) -> Option<String> {
-        let all: Vec<String> = self.wrong.iter().map(|(n, why)| format!("Line {n}: {why}")).collect();
-        (!all.is_empty()).then(|| all.join(". "))
-    }
-
-    /// The server's messages (`hosts.1.target`) with the numbers of the pasted lines.
-    fn server_complaint(&self, problem: &Problem) -> Option<String> {
-        let of = |field: &str| {
-            let index: usize = field.strip_prefix("hosts.")?.split('.').next()?.parse().ok()?;
-            self.hosts.get(index).map(|(line, _)| *line)
-        };
-        let all: Vec<String> = problem
-            .fields
-            .iter()
-            .filter(|f| f.field != "known_hosts")
-            .map(|f| match of(&f.field) {
-                Some(line) => format!("Line {line}: {}", f.message),
-                None => f.message.clone(),
-            })
-            .collect();
-        (!all.is_empty()).then(|| all.join(". "))
-    }
+/// The server's errors (`hosts.1.target`), with the numbers of the pasted lines.
+fn server_errors(list: &HostList, problem: &Problem) -> Option<String> {
+    let of = |field: &str| {
+        let index: usize = field.strip_prefix("hosts.")?.split('.').next()?.parse().ok()?;
+        list.hosts.get(index).map(|(line, _)| *line)
+    };
+    let all: Vec<String> = problem
+        .fields
+        .iter()
+        .filter(|f| f.field != "known_hosts")
+        .map(|f| match of(&f.field) {
+            Some(line) => format!("Line {line}: {}", f.message),
+            None => f.message.clone(),
+        })
+        .collect();
+    (!all.is_empty()).then(|| all.join(". "))
 }
 
 /// The page.
@@ -139,25 +102,25 @@ fn AddForm(choices: Choices) -> AnyView {
     let known = KnownLines::new();
     let toasts = Toasts::get();
     let task = Task::new();
-    let lines = memo(move || {
-        let (elevation, jump) = (host_edit::elevation_of(&elevation.read()), jump.with(|id| id.parse().ok()));
-        let key = key.with(|id| id.parse().ok());
-        text.with(|text| parse(text, elevation, jump, key))
-    });
+    let lines = memo(move || text.with(|text| HostList::parse(text)));
+    let ignored = memo(move || lines.with(|list| list.ignored.join(", ")));
     // Complaints while a line is being typed would be noise: they come with the first press.
     let pressed = RwSignal::new(false);
     let error = Signal::derive(move || {
-        let typed = pressed.get().then(|| lines.with(Lines::complaint)).flatten();
-        typed.or_else(|| task.problem.with(|p| p.as_ref().and_then(|p| lines.with(|l| l.server_complaint(p)))))
+        let typed = pressed.get().then(|| lines.with(parse_errors)).flatten();
+        typed.or_else(|| task.problem.with(|p| p.as_ref().and_then(|p| lines.with(|l| server_errors(l, p)))))
     });
     let navigator = Navigator::get();
     let add = Callback::new(move |()| {
         pressed.set(true);
         let now = lines.get_untracked();
-        if now.hosts.is_empty() || !now.wrong.is_empty() {
+        if now.hosts.is_empty() || !now.errors.is_empty() {
             return;
         }
-        let hosts: Vec<NewHost> = now.hosts.into_iter().map(|(_, host)| host).collect();
+        let elevation = host_edit::elevation_of(&elevation.read_untracked());
+        let (jump, key) = (jump.with_untracked(|id| id.parse().ok()), key.with_untracked(|id| id.parse().ok()));
+        let with_options = |(_, host)| NewHost { elevation, jump: jump.clone(), key: key.clone(), ..host };
+        let hosts: Vec<NewHost> = now.hosts.into_iter().map(with_options).collect();
         let typed = password.get_untracked();
         let secret = (!typed.is_empty()).then(|| SecretInput::new(typed));
         task.run(move || {
@@ -180,7 +143,10 @@ fn AddForm(choices: Choices) -> AnyView {
     let fields = view! {
         <TextArea label="Hosts" name="hosts" value=text error=error rows=6
             placeholder="ops@10.0.0.11:22 lab1 rack=4a env=prod"
-            hint="One a line: user@host:port and, if you like, a name and labels. Without a user it is root, without a port 22."/>
+            hint="One user@host:port per line (defaults: root, 22) with an optional name and labels, a comma-separated list, or an Ansible INI inventory."/>
+        {move || ignored.with(|names| (!names.is_empty()).then(|| view! {
+            <p class="muted" role="status">{format!("Ignored variables: {names}")}</p>
+        }))}
         {(!hosts.is_empty()).then(|| view! {
             <Select label="Reached" name="jump" value=jump options=host_edit::way_options(hosts) hint="A host that the console cannot dial is reached through one that it can."/>
         })}
@@ -203,34 +169,10 @@ mod tests {
     use quorate_domain::{ProblemKind, problem::FieldError};
 
     #[test]
-    fn pasted_lines_become_hosts_and_wrong_ones_are_numbered() {
-        let lines = parse(
-            "# rack 1\nops@10.77.0.11:22 lab1\n\n10.77.0.12\nx;reboot\nok a b\n",
-            Some(Elevation::Sudo),
-            None,
-            None,
-        );
-        assert_eq!(
-            lines.hosts.iter().map(|(n, h)| (*n, h.target.as_str(), h.name.as_str())).collect::<Vec<_>>(),
-            [(2, "ops@10.77.0.11:22", "lab1"), (4, "10.77.0.12", ""),]
-        );
-        assert_eq!(lines.wrong.iter().map(|(n, _)| *n).collect::<Vec<_>>(), [5, 6]);
-        assert!(lines.complaint().is_some_and(|c| c.starts_with("Line 5: ")));
-    }
-
-    #[test]
-    fn words_with_an_equals_sign_are_labels_wherever_they_stand() {
-        let lines = parse("10.0.0.1 rack=4a db1 env=prod\n10.0.0.2 env=a env=b\n10.0.0.3 env=", None, None, None);
-        let [(1, host)] = lines.hosts.as_slice() else { panic!("one host, not {lines:?}") };
-        assert_eq!((host.name.as_str(), host.labels.join(" ")), ("db1", "env=prod rack=4a".to_owned()));
-        assert!(lines.wrong[0].1.contains("env is given twice") && lines.wrong[1].1.contains("“env=”"));
-    }
-
-    #[test]
     fn what_the_server_refuses_is_said_at_the_pasted_line() {
-        let lines = parse("a\n\nb", None, None, None);
+        let lines = HostList::parse("a\n\nb");
         let fields = vec![FieldError { field: "hosts.1.target".into(), message: "b is registered already".into() }];
         let problem = Problem { kind: ProblemKind::Invalid, title: String::new(), detail: String::new(), fields };
-        assert_eq!(lines.server_complaint(&problem).as_deref(), Some("Line 3: b is registered already"));
+        assert_eq!(server_errors(&lines, &problem).as_deref(), Some("Line 3: b is registered already"));
     }
 }

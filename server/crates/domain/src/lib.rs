@@ -16,6 +16,7 @@ pub mod fleet;
 pub mod host;
 pub mod host_ca;
 pub mod host_history;
+pub mod host_list;
 pub mod host_task;
 pub mod ids;
 pub mod install;

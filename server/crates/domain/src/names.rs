@@ -84,15 +84,15 @@ pub fn check_address(address: &str) -> Result<(), String> {
     }
 }
 
-/// Checks a login name on a host: POSIX portable, at most 32 characters.
+/// Checks a login name on a host: up to 64 characters of the POSIX portable set.
 ///
 /// # Errors
 /// A sentence for the field.
 pub fn check_login(user: &str) -> Result<(), String> {
-    let ok = (1..=32).contains(&user.len())
-        && user.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
-        && user.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(c));
-    if ok { Ok(()) } else { Err("Use a login name such as root or ops: small letters, digits, _ and -".into()) }
+    let ok = (1..=64).contains(&user.len())
+        && !user.starts_with(['-', '.'])
+        && user.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    if ok { Ok(()) } else { Err("Use a login name such as root or first.last: letters, digits and . _ -".into()) }
 }
 
 /// Where SSH connects to: `user@address:port`.
@@ -107,32 +107,39 @@ pub struct SshTarget {
 }
 
 impl SshTarget {
-    /// Parses one pasted line: `[user@]address[:port]`, IPv6 in brackets when a port follows.
+    /// Parses one pasted line: `[ssh://][user@]address[:port]`, IPv6 in brackets when a port follows.
     ///
     /// # Errors
     /// A sentence for the line.
     pub fn parse(line: &str) -> Result<Self, String> {
         let line = line.trim();
+        let line = match line.split_once("://") {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("ssh") => rest.trim_end_matches('/'),
+            Some(_) => return Err("Only ssh:// URLs are supported, such as ssh://ops@10.0.0.11:22".into()),
+            None => line,
+        };
         let (user, rest) = line.split_once('@').unwrap_or(("root", line));
         check_login(user)?;
-        let (address, port) = if let Some(inner) = rest.strip_prefix('[') {
-            let (address, tail) = inner.split_once(']').ok_or("The bracket of the IPv6 address is not closed")?;
-            (address, tail.strip_prefix(':'))
-        } else if rest.parse::<IpAddr>().is_ok() {
-            (rest, None)
-        } else {
-            match rest.split_once(':') {
-                Some((address, port)) => (address, Some(port)),
-                None => (rest, None),
-            }
-        };
+        let (address, port) = split_port(rest)?;
         check_address(address)?;
-        let port = match port {
-            None => 22,
-            Some(port) => port.parse().ok().filter(|&p| p > 0).ok_or("The port is a number from 1 to 65535")?,
-        };
-        Ok(Self { user: user.to_owned(), address: address.to_owned(), port })
+        Ok(Self { user: user.to_owned(), address: address.to_owned(), port: port.unwrap_or(22) })
     }
+}
+
+/// Splits `address[:port]`. An IPv6 address needs brackets if a port follows.
+pub(crate) fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
+    if text.parse::<IpAddr>().is_ok() {
+        return Ok((text, None));
+    }
+    let (address, tail) = match text.strip_prefix('[') {
+        Some(inner) => inner.split_once(']').ok_or("The bracket of the IPv6 address is not closed")?,
+        None => text.split_at(text.find(':').unwrap_or(text.len())),
+    };
+    if tail.is_empty() {
+        return Ok((address, None));
+    }
+    let port = tail.strip_prefix(':').and_then(|port| port.parse().ok()).filter(|&port| port > 0);
+    Ok((address, Some(port.ok_or("The port is a number from 1 to 65535")?)))
 }
 
 /// `address` as it stands in a URL's authority: IPv6 in brackets.
@@ -203,7 +210,22 @@ mod tests {
         assert_eq!(SshTarget::parse(" db1.example.net "), Ok(t("root", "db1.example.net", 22)));
         assert_eq!(SshTarget::parse("ops@[fd00::1]:22"), Ok(t("ops", "fd00::1", 22)));
         assert_eq!(SshTarget::parse("fd00::1"), Ok(t("root", "fd00::1", 22)));
-        for bad in ["", "@x", "a b@c", "x:0", "x:99999", "-oProxyCommand=x", "root@-x", "999.1.1.1", "x;reboot"] {
+        assert_eq!(SshTarget::parse("ssh://J.Doe@db1:2222/"), Ok(t("J.Doe", "db1", 2222)));
+        for bad in [
+            "-l@x",
+            "http://x",
+            "ssh://ops:secret@x",
+            "[fd00::1]22",
+            "",
+            "@x",
+            "a b@c",
+            "x:0",
+            "x:99999",
+            "-oProxyCommand=x",
+            "root@-x",
+            "999.1.1.1",
+            "x;reboot",
+        ] {
             assert!(SshTarget::parse(bad).is_err(), "{bad}");
         }
     }
