@@ -150,7 +150,7 @@ fn view(form: Form, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> 
             <section class="panel" aria-label="Cluster">
                 <h2>"Cluster"</h2>
                 <Field label="Cluster name" name="name" value=form.name error=t.field("name") hint="What it is called in this console."/>
-                <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=t.field("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member; the others are found by it."/>
+                <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=t.field("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
                 <Select label="Or a host that runs a member" name="host" value=form.host options=choices error=t.field("host") hint="The endpoint is then read from its etcd."/>
                 <Select label="Console reaches etcd" name="reach" value=form.reach options=reach hint="SSH: every member's host has to be registered, and the client port need not be open to the console."/>
             </section>

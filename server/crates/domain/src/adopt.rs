@@ -9,6 +9,8 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
+const MAX_ENDPOINTS: usize = 16;
+
 /// Parameters of the kind `adopt_cluster`. Either `endpoint` or `host` says where to begin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -16,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub struct AdoptParams {
     /// How the cluster is called from now on.
     pub name: String,
-    /// Client URL of one of its members; found on `host` if empty.
+    /// Client URL of a member, or a comma-separated list. The scheme and port are optional. Found on `host` if empty.
     #[serde(default)]
     pub endpoint: String,
     /// A registered host that runs one of its members.
@@ -45,30 +47,42 @@ impl AdoptParams {
                 check("endpoint", Err("Give the client URL of a member, or choose a host that runs one".into()))
             }
             (Some(_), "") => {}
-            (_, url) => check("endpoint", check_endpoint(url).map(drop)),
+            (_, url) => check("endpoint", client_urls(url, Scheme::Http).map(drop)),
         }
         errors
     }
 }
 
-/// Checks the client URL of a member, and reads its scheme.
+/// Converts endpoints, as etcdctl accepts them, to client URLs with a scheme and a port. The result is never empty.
 ///
 /// # Errors
 /// A sentence for the field.
-pub fn check_endpoint(url: &str) -> Result<Scheme, String> {
-    let example = "Give a client URL such as http://10.0.0.11:2379 or https://db1.example.net:2379";
-    let (scheme, rest) = url.split_once("://").ok_or(example)?;
-    let scheme = match scheme {
-        "http" => Scheme::Http,
-        "https" => Scheme::Https,
-        _ => return Err(example.into()),
-    };
-    if rest.contains('/') {
-        return Err("Leave out what comes after the port".into());
+pub fn client_urls(endpoints: &str, default_scheme: Scheme) -> Result<Vec<String>, String> {
+    let endpoints = endpoints.split(|c: char| c == ',' || c.is_whitespace()).map(|one| one.trim_matches(['"', '\'']));
+    let endpoints: Vec<&str> = endpoints.filter(|one| !one.is_empty()).collect();
+    if !(1..=MAX_ENDPOINTS).contains(&endpoints.len()) {
+        return Err(format!("Give 1 to {MAX_ENDPOINTS} endpoints, such as https://db1.example.net:2379"));
     }
-    let (address, _) = names::split_url(url).map_err(|_| "Give the port too: etcd serves clients at 2379 as a rule")?;
-    names::check_address(&address)?;
-    Ok(scheme)
+    endpoints.into_iter().map(|endpoint| client_url(endpoint, default_scheme)).collect()
+}
+
+fn client_url(endpoint: &str, default_scheme: Scheme) -> Result<String, String> {
+    let (scheme, rest) = match endpoint.split_once("://") {
+        None => (if default_scheme == Scheme::Https { "https" } else { "http" }, endpoint),
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => ("http", rest),
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => ("https", rest),
+        Some(_) => return Err("The scheme must be http or https".into()),
+    };
+    let authority = rest.trim_end_matches('/');
+    if authority.contains('/') {
+        return Err("Remove the path after the port".into());
+    }
+    if authority.contains('@') {
+        return Err("Remove the user and password from the endpoint, and enter them as credentials".into());
+    }
+    let (address, port) = names::split_port(authority)?;
+    names::check_address(address)?;
+    Ok(format!("{scheme}://{}:{}", names::url_host(address), port.unwrap_or(2379)))
 }
 
 #[cfg(test)]
@@ -76,20 +90,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_are_urls_with_a_port_and_nothing_behind_it() {
-        assert_eq!(check_endpoint("http://10.0.0.11:2379"), Ok(Scheme::Http));
-        assert_eq!(check_endpoint("https://db1.example.net:2379"), Ok(Scheme::Https));
-        assert_eq!(check_endpoint("http://[fd00::1]:2379"), Ok(Scheme::Http));
-        for bad in [
-            "",
-            "10.0.0.11:2379",
-            "ftp://x:1",
-            "http://10.0.0.11",
-            "http://x:2379/v3",
-            "http://a b:2379",
-            "http://:2379",
-        ] {
-            assert!(check_endpoint(bad).is_err(), "{bad}");
+    fn endpoints_are_completed_to_client_urls() {
+        let urls = |text: &str, scheme| client_urls(text, scheme).map(|urls| urls.join(" "));
+        let sample = include_str!("../../../tests/cases/endpoints.txt").lines();
+        let sample: Vec<String> = sample.map(|line| urls(line, Scheme::Http).expect(line)).collect();
+        let first = "http://127.0.0.1:23790";
+        assert_eq!(sample, [first, first, "http://127.0.0.1:23790 http://127.0.0.1:23792"]);
+        assert_eq!(
+            urls("\"db1, HTTP://[fd00::1]:2479/\"", Scheme::Https).as_deref(),
+            Ok("https://db1:2379 http://[fd00::1]:2479")
+        );
+        for bad in ["", ",", "ftp://x:1", "http://x:2379/v3", "http://:2379", "x:0", "http://root:secret@x:2379"] {
+            assert!(urls(bad, Scheme::Http).is_err(), "{bad}");
         }
     }
 
@@ -100,6 +112,9 @@ mod tests {
         assert_eq!(fields(&params), ["endpoint"]);
         let host = AdoptParams { host: Some(HostId::from_random([1; 10])), ..params.clone() };
         assert!(fields(&host).is_empty());
-        assert_eq!(fields(&AdoptParams { name: String::new(), endpoint: "x".into(), ..params }), ["name", "endpoint"]);
+        assert_eq!(
+            fields(&AdoptParams { name: String::new(), endpoint: "x:y".into(), ..params }),
+            ["name", "endpoint"]
+        );
     }
 }

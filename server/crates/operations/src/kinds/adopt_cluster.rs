@@ -15,7 +15,7 @@ use crate::{
 use async_trait::async_trait;
 use look::{Found, Member};
 use quorate_domain::{
-    adopt::{AdoptParams, check_endpoint},
+    adopt::AdoptParams,
     cluster::{ClusterMemberRecord, Layout, Reach, Scheme},
     plan::{Check, OperationClass, Verdict},
     version::Version,
@@ -61,7 +61,7 @@ impl Kind for AdoptCluster {
 
 impl AdoptCluster {
     fn compose(&self, params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
-        let scheme = check_endpoint(&params.endpoint).map_err(|why| PlanError::field("endpoint", why))?;
+        let scheme = if params.endpoint.starts_with("https:") { Scheme::Https } else { Scheme::Http };
         let version = &found.status.status.version;
         let version: Version = version
             .parse()

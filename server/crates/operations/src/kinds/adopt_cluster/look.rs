@@ -12,8 +12,8 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     MemberId,
-    adopt::AdoptParams,
-    cluster::{ClusterRecord, Layout},
+    adopt::{AdoptParams, client_urls},
+    cluster::{ClusterRecord, Layout, Scheme},
     host::HostSummary,
     names::split_url,
 };
@@ -107,21 +107,14 @@ pub(super) async fn look(planner: &Planner, params: &mut AdoptParams) -> Result<
         params.endpoint = endpoint_on(planner, host).await.map_err(|why| PlanError::field("host", why))?;
     }
     let at = |why: String| PlanError::field("endpoint", why);
-    let seed = MemberTarget {
-        name: params.endpoint.clone(),
-        host: host_of(&hosts, std::slice::from_ref(&params.endpoint)).map(|h| h.id.clone()),
-        client_url: params.endpoint.clone(),
-        peer_url: String::new(),
-        loopback: false,
-    };
     let mut target = ClusterTarget {
         name: params.name.clone(),
         reach: params.reach,
         access: params.access.clone(),
-        members: vec![seed.clone()],
+        members: vec![],
     };
-    let client = planner.client(&target, &seed).await.map_err(&at)?;
-    let status = client.status(DEADLINE).await.map_err(|e| at(e.to_string()))?;
+    let (client, status) = first_reachable(planner, &hosts, &target, &params.endpoint).await.map_err(&at)?;
+    params.endpoint.clone_from(&client.endpoint().url);
     let list = listed(&client).await.map_err(|e| at(e.to_string()))?;
     target.members = list.members.iter().map(|listed| member_target(&hosts, listed)).collect();
     let seen = planner.observe(&target).await;
@@ -141,6 +134,41 @@ pub(super) async fn look(planner: &Planner, params: &mut AdoptParams) -> Result<
         confirmed: seen.map(drop),
         managed_as: managed_as(&clusters, &list),
     })
+}
+
+/// Connects to the first of `endpoints` that responds. The order of the list decides, so that plans are repeatable.
+async fn first_reachable(
+    planner: &Planner,
+    hosts: &[HostSummary],
+    target: &ClusterTarget,
+    endpoints: &str,
+) -> Result<(MemberClient, StatusReply), String> {
+    let tls = match &target.access {
+        Some(id) => planner.inventory.access(id).await?.has_tls(),
+        None => false,
+    };
+    let urls = client_urls(endpoints, if tls { Scheme::Https } else { Scheme::Http })?;
+    let attempts = urls.iter().map(async |url| {
+        let seed = MemberTarget {
+            name: url.clone(),
+            host: host_of(hosts, std::slice::from_ref(url)).map(|h| h.id.clone()),
+            client_url: url.clone(),
+            peer_url: String::new(),
+            loopback: false,
+        };
+        let client = planner.client(target, &seed).await?;
+        let status = client.status(DEADLINE).await.map_err(|e| e.to_string())?;
+        Ok::<_, String>((client, status))
+    });
+    let mut errors = Vec::new();
+    for (url, attempt) in urls.iter().zip(join_all(attempts).await) {
+        match attempt {
+            Ok(connected) => return Ok(connected),
+            Err(error) if url == endpoints => errors.push(error),
+            Err(error) => errors.push(format!("{url}: {error}")),
+        }
+    }
+    Err(errors.join("; "))
 }
 
 /// The client URL of the etcd on a host.
