@@ -3,7 +3,7 @@
 import type { Page } from "@playwright/test";
 import { startEtcd } from "../lib/etcd.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { logIn, open } from "./steps";
+import { logIn, open, shotsWideAndNarrow } from "./steps";
 
 /** More keys than one answer of the list has. */
 const MANY = 600;
@@ -165,6 +165,37 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     // The page must not ask for a cluster that is gone, and other rules end its session.
     await page.goto("about:blank");
     await rules([]);
+    if (cluster) await server.api.call("DELETE", `/clusters/${cluster}`);
+    await etcd.stop();
+  }
+});
+
+test("CRLF text is edited as text and keeps its line endings, also through a merge", async ({ page, console: server }) => {
+  const etcd = await startEtcd({ flags: ["--unsafe-no-fsync"] });
+  const kv = async (call: string, body: object) =>
+    (await fetch(`${etcd.client}/v3/kv/${call}`, { method: "POST", body: JSON.stringify({ key: base64("/app.ini"), ...body }) })).json();
+  let cluster: string | undefined;
+  try {
+    await kv("put", { value: base64("a=1\r\nb=2\r\nc=3\r\n") });
+    await server.api.run("adopt_cluster", { name: "crlf", endpoint: etcd.client });
+    ({ id: cluster } = await server.api.healthy("crlf", 1));
+    await logIn(page, server.logins.admin);
+    await open(page, `/clusters/${cluster}/keys?key=/app.ini`);
+    await detail(page).getByRole("button", { name: "Edit" }).click();
+    const editor = detail(page).getByRole("textbox", { name: "Value", exact: true });
+    await expect(editor).toHaveValue("a=1\nb=2\nc=3\n");
+    await expect(editor).toHaveAccessibleDescription(/CRLF/);
+    await editor.fill("a=9\nb=2\nc=3\n");
+    await shotsWideAndNarrow(page, "keys-crlf");
+
+    await kv("put", { value: base64("a=1\r\nb=2\r\nc=7\r\n") });
+    await detail(page).getByRole("button", { name: "Save", exact: true }).click();
+    await expect(detail(page).getByLabel("Merged")).toHaveValue("a=9\nb=2\nc=7\n");
+    await detail(page).getByRole("button", { name: /^Save over rev/ }).click();
+    await expect(page.getByText(/^Saved \/app.ini at rev/)).toBeVisible();
+    expect((await kv("range", {})).kvs[0].value).toBe(base64("a=9\r\nb=2\r\nc=7\r\n"));
+  } finally {
+    await page.goto("about:blank");
     if (cluster) await server.api.call("DELETE", `/clusters/${cluster}`);
     await etcd.stop();
   }

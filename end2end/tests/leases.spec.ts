@@ -40,7 +40,7 @@ test("hundreds of leases are paged, one is found by its id and ended with its ke
     // The first one is on another page.
     await panel.getByLabel("Find a lease by its ID").fill("nonsense");
     await panel.getByRole("button", { name: "Find" }).click();
-    await expect(panel.getByText(/^Give the lease's id in hexadecimal digits/)).toBeVisible();
+    await expect(panel.getByText(/^Enter a lease ID in hexadecimal or decimal/)).toBeVisible();
     await panel.getByLabel("Find a lease by its ID").fill(id(0).toString(16));
     await panel.getByRole("button", { name: "Find" }).click();
     await expect(leases.first()).toContainText("12 keys attached");

@@ -20,7 +20,8 @@ use leptos::{ev, prelude::*};
 use quorate_domain::{
     LeaseId, Problem, ProblemKind,
     keys::{
-        EditAnswer, EditOutcome, Encoding, Form, Key, LeaseChoice, PutKey, Syntax, VALUE_MAX, ValueQuery, ValueView,
+        EditAnswer, EditOutcome, Encoding, Form, Key, LeaseChoice, LineEnding, PutKey, Syntax, VALUE_MAX, ValueQuery,
+        ValueView,
     },
     wide::Wide,
 };
@@ -34,6 +35,8 @@ pub(super) struct Draft {
     pub(super) seen: RwSignal<Wide>,
     pub(super) text: RwSignal<String>,
     pub(super) encoding: Encoding,
+    /// `base` and `text` always use LF; this ending is restored on save.
+    line_ending: RwSignal<LineEnding>,
     /// What is edited is packed.
     gzip: bool,
     syntax: RwSignal<String>,
@@ -59,12 +62,13 @@ pub(super) struct Lost {
 
 impl Draft {
     fn new(view: &ValueView, encoding: Encoding) -> Self {
-        let base = view.text.clone();
+        let base = LineEnding::Lf.apply(&view.text);
         Self {
             text: RwSignal::new(base.clone()),
             base: StoredValue::new(base),
             seen: RwSignal::new(view.meta.mod_revision),
             encoding,
+            line_ending: RwSignal::new(LineEnding::of(&view.text).unwrap_or(LineEnding::Lf)),
             gzip: view.gzip,
             syntax: RwSignal::new(syntax_of(view, encoding).to_owned()),
             lease: RwSignal::new("keep".to_owned()),
@@ -76,6 +80,11 @@ impl Draft {
     /// Whether something was typed.
     pub(super) fn differs(&self) -> bool {
         self.base.with_value(|base| self.text.with(|text| text != base)) || self.lease.with(|lease| lease != "keep")
+    }
+
+    /// The text with the value's own line endings.
+    fn stored_text(self) -> String {
+        self.text.with(|text| self.line_ending.get().apply(text))
     }
 
     fn typed(self) -> Typed {
@@ -104,14 +113,14 @@ impl Draft {
             LeaseChoice::Set => Some(parse_lease(&self.lease_id.get_untracked())?),
             _ => None,
         };
-        let value = sent(self.text.get_untracked(), self.encoding);
+        let value = sent(untrack(|| self.stored_text()), self.encoding);
         Ok(PutKey {
             key,
             seen: self.seen.get_untracked(),
             value,
             encoding: self.encoding,
             syntax,
-            lease: choice,
+            lease: Some(choice),
             lease_id,
         })
     }
@@ -144,7 +153,7 @@ fn lease_choice(name: &str) -> LeaseChoice {
 
 /// A lease's id as it was typed.
 pub(super) fn parse_lease(text: &str) -> Result<LeaseId, Problem> {
-    let wrong = || Problem::field("lease_id", "Give the lease's id in hexadecimal digits, as in 694d77aa9e38260f");
+    let wrong = || Problem::field("lease_id", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f");
     text.trim().parse::<LeaseId>().ok().filter(|lease| lease.0 != 0).ok_or_else(wrong)
 }
 
@@ -278,7 +287,13 @@ async fn lost(opened: Opened, draft: Draft, answer: &EditAnswer) -> Result<(), A
     };
     let lost = match theirs {
         None => Lost { theirs: None, encoding: draft.encoding, revision: Wide(0) },
-        Some((theirs, encoding)) => Lost { theirs: Some(theirs.text), encoding, revision: theirs.meta.mod_revision },
+        Some((theirs, encoding)) => {
+            // Keep the other writer's change of line endings, too.
+            if let Some(ending) = LineEnding::of(&theirs.text).filter(|_| theirs.text.contains('\n')) {
+                let _ = draft.line_ending.try_set(ending);
+            }
+            Lost { theirs: Some(LineEnding::Lf.apply(&theirs.text)), encoding, revision: theirs.meta.mod_revision }
+        }
     };
     let _ = draft.lost.try_set(Some(lost));
     Ok(())
@@ -315,7 +330,7 @@ fn form(opened: Opened, draft: Draft, task: Task) -> AnyView {
             save(opened, draft, task, draft.checked());
         }
     };
-    let size = memo(move || draft.text.with(|text| size_words(text, draft.encoding)));
+    let size = memo(move || size_words(&draft.stored_text(), draft.encoding));
     let too_large = Signal::derive(move || size.with(|(_, too_large)| *too_large));
     let wrong = task.field("value");
     let unchecked = Callback::new(move |()| save(opened, draft, task, Syntax::Any));
@@ -328,10 +343,12 @@ fn form(opened: Opened, draft: Draft, task: Task) -> AnyView {
     let packed = draft.gzip.then(|| {
         view! { <p class="muted">"This value is packed with gzip. What you change here are its bytes as they are stored."</p> }
     });
+    let hint =
+        if draft.line_ending.get_untracked() == LineEnding::Crlf { "Lines are saved with CRLF endings." } else { "" };
     view! {
         <form class="form key-form" on:submit=submit on:keydown=keydown>
             {packed}
-            <TextArea label=label name="value" value=draft.text rows=16 error=wrong/>
+            <TextArea label=label name="value" value=draft.text rows=16 error=wrong hint=hint/>
             <p class="muted" class:tone-bad=move || too_large.get() role="status">{move || size.with(|(words, _)| words.clone())}</p>
             <div class="form-grid">
                 {text.then(|| view! { <Select label="Check that it is" name="syntax" value=draft.syntax options=checks/> })}
@@ -389,6 +406,17 @@ mod tests {
         assert_eq!(editable(&view), Some(Encoding::Base64));
         view.masked = true;
         assert_eq!(editable(&view), None);
+    }
+
+    #[test]
+    fn an_edit_keeps_crlf_line_endings() {
+        Owner::new().with(|| {
+            let view = sample::key_value("/a", "a=1\r\nb=2\r\n");
+            let draft = Draft::new(&view, Encoding::Text);
+            assert_eq!(draft.text.get_untracked(), "a=1\nb=2\n");
+            draft.text.set("a=1\nb=3\nc=4\n".into());
+            assert_eq!(draft.put(view.key, Syntax::Any).expect("a request").value, "a=1\r\nb=3\r\nc=4\r\n");
+        });
     }
 
     #[test]

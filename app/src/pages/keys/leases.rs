@@ -242,7 +242,7 @@ fn find(leased: Leased) -> AnyView {
 pub(super) fn lease_id(text: &str) -> Result<LeaseId, Problem> {
     text.trim()
         .parse::<LeaseId>()
-        .map_err(|_| Problem::field("lease", "Give the lease's id in hexadecimal digits, as in 694d77aa9e38260f"))
+        .map_err(|_| Problem::field("lease", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f"))
 }
 
 /// Seconds as they were typed.

@@ -70,7 +70,7 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
                 value: sent(value.get_untracked(), encoding),
                 encoding,
                 syntax: if encoding == Encoding::Text { syntax } else { Syntax::Any },
-                lease: if lease_id.is_some() { LeaseChoice::Set } else { LeaseChoice::Drop },
+                lease: Some(if lease_id.is_some() { LeaseChoice::Set } else { LeaseChoice::Drop }),
                 lease_id,
             })
         })();

@@ -1,6 +1,7 @@
 //! Typed ids. Invariant: an id is opaque text that is safe in a URL path, a unit name and a file name
 //! (`[a-z0-9-]`, at most 40 characters); who makes them lives in `core`, which injects the randomness.
 
+use crate::wide::TextOrNumber;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, str::FromStr};
 
@@ -99,6 +100,23 @@ fn base32(bytes: [u8; 10]) -> String {
     text
 }
 
+/// Hexadecimal takes precedence. Decimal, which `etcdctl -w json` prints, is recognized by having too many digits for that.
+fn parse_etcd_id(text: &str) -> Option<u64> {
+    u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16).or_else(|_| text.parse()).ok()
+}
+
+/// Also reads a JSON number, as decimal. For API requests only: in a YAML file, an unquoted `1234` is hexadecimal.
+pub(crate) fn lease_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<LeaseId>, D::Error> {
+    struct Lenient(u64);
+    impl<'de> Deserialize<'de> for Lenient {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            let visitor = TextOrNumber { text: parse_etcd_id, max_number: u64::MAX, expected: "a lease ID" };
+            deserializer.deserialize_any(visitor).map(Self)
+        }
+    }
+    Ok(Option::<Lenient>::deserialize(deserializer)?.map(|id| LeaseId(id.0)))
+}
+
 /// Ids that etcd makes: 64 bits, written in hex without a prefix, as etcdctl prints them.
 macro_rules! hex_id {
     ($(#[$doc:meta])* $name:ident, $schema:literal) => {
@@ -116,7 +134,7 @@ macro_rules! hex_id {
             type Err = InvalidId;
 
             fn from_str(text: &str) -> Result<Self, InvalidId> {
-                u64::from_str_radix(text, 16).map(Self).map_err(|_| InvalidId)
+                parse_etcd_id(text).map(Self).ok_or(InvalidId)
             }
         }
 
@@ -144,7 +162,7 @@ macro_rules! hex_id {
 }
 
 hex_id!(/** An etcd member. */ MemberId, "An etcd member id in hex, as etcdctl prints it.");
-hex_id!(/** A lease; never 0, which in etcd means none. */ LeaseId, "An etcd lease id in hex, as etcdctl prints it.");
+hex_id!(/** A lease; never 0, which in etcd means none. */ LeaseId, "An etcd lease id in hex, as etcdctl prints it. In requests, 17 or more digits are read as decimal.");
 
 #[cfg(test)]
 mod tests {
@@ -165,5 +183,15 @@ mod tests {
         let id: MemberId = "986395a1041128fe".parse().expect("hex");
         assert_eq!(id.to_string(), "986395a1041128fe");
         assert_eq!(serde_json::to_string(&id).expect("json"), "\"986395a1041128fe\"");
+    }
+
+    #[test]
+    fn a_lease_id_is_decimal_only_if_it_cannot_be_hexadecimal() {
+        let parse = |text: &str| text.parse::<LeaseId>().ok().map(|id| id.0);
+        assert_eq!(parse("1234567890123456"), Some(0x1234_5678_9012_3456));
+        assert_eq!(parse("00000000000000010"), Some(0x10));
+        assert_eq!(parse("12345678901234567"), Some(12_345_678_901_234_567));
+        assert_eq!(parse("0x694d"), Some(0x694d));
+        assert_eq!((parse("18446744073709551616"), parse("1234567890123456a")), (None, None));
     }
 }

@@ -5,12 +5,14 @@
 mod bulk;
 mod edit;
 mod key;
+mod line_ending;
 mod rules;
 mod value;
 
 pub use bulk::*;
 pub use edit::*;
 pub use key::{BadEscape, KEY_MAX, Key, hidden};
+pub use line_ending::LineEnding;
 pub use rules::*;
 pub use value::*;
 
@@ -196,6 +198,7 @@ pub struct KeySearch {
     /// Only keys that changed at this moment or later; `note` says how well that is known.
     pub changed_since: Option<Timestamp>,
     /// Only keys of this lease.
+    #[serde(deserialize_with = "crate::ids::lease_or_number")]
     pub lease: Option<LeaseId>,
     /// Only values of at least so many bytes, where sizes were scanned.
     pub min_size: Option<Wide>,

@@ -20,7 +20,7 @@ pub(crate) use packed::unpack;
 
 use crate::kubernetes;
 use base64::Engine as _;
-use quorate_domain::keys::{Form, ValueView};
+use quorate_domain::keys::{Form, LineEnding, ValueView};
 
 /// Bytes of text that a first look shows.
 pub const PREVIEW: usize = 256 * 1024;
@@ -112,10 +112,9 @@ pub(crate) fn plain_text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok().filter(|text| is_plain(text))
 }
 
-/// Text that comes back from an edit as it went in. A carriage return does not: a browser's text fields make every end
-/// of a line a line feed (HTML, "API value" of textarea).
+/// Whether the editor can return the value byte for byte.
 fn is_editable(bytes: &[u8]) -> bool {
-    !bytes.contains(&b'\r') && plain_text(bytes).is_some()
+    plain_text(bytes).and_then(LineEnding::of).is_some()
 }
 
 /// At most `most` bytes from the beginning, whole characters.

@@ -312,7 +312,8 @@ fn place(bad: &base64::DecodeError) -> String {
 }
 
 fn lease_of(put: &PutKey, exists: bool) -> Result<PutLease, CoreError> {
-    match (put.lease, put.lease_id) {
+    let default = if put.lease_id.is_some_and(|id| id.0 != 0) { LeaseChoice::Set } else { LeaseChoice::Keep };
+    match (put.lease.unwrap_or(default), put.lease_id) {
         (LeaseChoice::Keep, _) if exists => Ok(PutLease::Keep),
         (LeaseChoice::Keep | LeaseChoice::Drop, _) => Ok(PutLease::None),
         (LeaseChoice::Set, Some(id)) if id.0 != 0 => Ok(PutLease::Of(id.0.cast_signed())),
@@ -332,7 +333,7 @@ mod tests {
             value: value.into(),
             encoding: Encoding::Text,
             syntax: Syntax::Any,
-            lease: LeaseChoice::Keep,
+            lease: Some(LeaseChoice::Keep),
             lease_id: None,
         }
     }
@@ -364,7 +365,7 @@ mod tests {
     fn a_lease_is_kept_only_where_there_is_a_key_and_set_only_when_it_is_named() {
         assert_eq!(lease_of(&put(""), true).expect("kept"), PutLease::Keep);
         assert_eq!(lease_of(&put(""), false).expect("new"), PutLease::None);
-        let set = |lease_id| PutKey { lease: LeaseChoice::Set, lease_id, ..put("") };
+        let set = |lease_id| PutKey { lease: Some(LeaseChoice::Set), lease_id, ..put("") };
         assert_eq!(lease_of(&set(Some(LeaseId(u64::MAX))), true).expect("set"), PutLease::Of(-1));
         for missing in [None, Some(LeaseId(0))] {
             assert_eq!(at_field(lease_of(&set(missing), true).expect_err("which?")).0, "lease_id");

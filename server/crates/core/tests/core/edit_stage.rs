@@ -113,7 +113,7 @@ pub fn put(key: &str, seen: u64, value: &str) -> PutKey {
         value: value.into(),
         encoding: Encoding::Text,
         syntax: Syntax::Any,
-        lease: LeaseChoice::Keep,
+        lease: Some(LeaseChoice::Keep),
         lease_id: None,
     }
 }

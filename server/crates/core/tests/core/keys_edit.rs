@@ -159,11 +159,11 @@ async fn a_lease_is_kept_set_or_dropped_and_one_that_ended_is_told() {
     let stage = Stage::open(1).await;
     let grant = |ttl| GrantLease { ttl };
     let lease = stage.console.grant_lease(&stage.all().await, &grant(600)).await.expect("lease");
-    let set = PutKey { lease: LeaseChoice::Set, lease_id: Some(lease.id), ..put("/a", 0, "1") };
+    let set = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/a", 0, "1") };
     let first = stage.put(&set).await.expect("set").revision.0;
     let kept = stage.put(&put("/a", first, "2")).await.expect("kept").revision.0;
     assert_eq!(stage.there("/a").await.map(|p| p.lease), Some(lease.id.0.cast_signed()));
-    let dropped = PutKey { lease: LeaseChoice::Drop, ..put("/a", kept, "3") };
+    let dropped = PutKey { lease: Some(LeaseChoice::Drop), ..put("/a", kept, "3") };
     let dropped = stage.put(&dropped).await.expect("dropped");
     assert_eq!(stage.there("/a").await.map(|p| p.lease), Some(0));
     // What had the lease gets it back, while it lives.
@@ -183,7 +183,7 @@ async fn a_lease_is_kept_set_or_dropped_and_one_that_ended_is_told() {
     stage.console.revoke_lease(&stage.all().await, lease.id).await.expect("revoked");
     let late = stage.put(&put("/a", back, "4")).await.expect("late");
     assert_eq!((late.outcome, late.theirs.is_none()), (EditOutcome::Lost, true), "the key went with its lease");
-    let gone = PutKey { lease: LeaseChoice::Set, lease_id: Some(lease.id), ..put("/b", 0, "1") };
+    let gone = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/b", 0, "1") };
     assert!(problem(stage.put(&gone).await).message_for("lease_id").is_some());
     let rows = stage.audit().await;
     assert!(rows.iter().any(|r| r.starts_with("lease.revoke|Ok|") && r.contains("1 key goes with it")), "{rows:?}");
@@ -202,7 +202,7 @@ async fn what_goes_with_a_lease_is_kept_before_and_named_in_the_trail() {
     let stage = Stage::open(1).await;
     let lease = stage.console.grant_lease(&stage.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
     for (key, value) in [("/session/b", "of b"), ("/session/a", "of a")] {
-        let attached = PutKey { lease: LeaseChoice::Set, lease_id: Some(lease), ..put(key, 0, value) };
+        let attached = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put(key, 0, value) };
         stage.put(&attached).await.expect("attached");
     }
     stage.console.revoke_lease(&stage.all().await, lease).await.expect("revoked");
@@ -224,7 +224,7 @@ async fn what_goes_with_a_lease_is_kept_before_and_named_in_the_trail() {
     assert_eq!(stage.console.key_files(&stage.all().await).await.expect("files").len(), 1);
     let full = Stage::over(EtcdCluster::start(1).await, |config| config.key_files_bytes = 10).await;
     let lease = full.console.grant_lease(&full.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
-    let attached = PutKey { lease: LeaseChoice::Set, lease_id: Some(lease), ..put("/session/a", 0, "of a") };
+    let attached = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put("/session/a", 0, "of a") };
     full.put(&attached).await.expect("attached");
     let refused = full.console.revoke_lease(&full.all().await, lease).await.expect_err("no room");
     assert_eq!(Problem::from(refused).kind, ProblemKind::Conflict);

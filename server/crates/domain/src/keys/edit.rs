@@ -69,11 +69,12 @@ pub struct PutKey {
     /// What it must be; `any` to save it whatever it is.
     #[serde(default)]
     pub syntax: Syntax,
-    /// Its lease.
+    /// What happens to the key's lease. The default is `set` if `lease_id` is given, otherwise `keep`.
     #[serde(default)]
-    pub lease: LeaseChoice,
-    /// The lease of `set`.
-    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(value_type = LeaseChoice, required = false))]
+    pub lease: Option<LeaseChoice>,
+    /// The lease to attach. A JSON number is read as decimal.
+    #[serde(default, deserialize_with = "crate::ids::lease_or_number")]
     pub lease_id: Option<LeaseId>,
 }
 

@@ -137,7 +137,8 @@ fn a_first_look_is_short_and_all_is_more() {
 fn text_that_an_edit_would_change_is_not_offered_as_text_to_edit() {
     let is_text = |value: &[u8]| view(value, None, false).is_text;
     assert!(is_text(b"a\nb\tc") && is_text("שלום 🔑".as_bytes()) && is_text(b""));
-    assert!(!is_text(b"a\r\nb") && !is_text(b"a\0") && !is_text(b"\xff"));
+    assert!(is_text(b"a\r\nb") && !is_text(b"a\r\nb\n") && !is_text(b"a\rb"));
+    assert!(!is_text(b"a\0") && !is_text(b"\xff"));
 }
 
 #[test]
