@@ -40,9 +40,9 @@ test("logins, refusals and changes appear, and can be filtered @phone", async ({
 
   const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Export CSV" }).click()]);
   const lines = readFileSync(await download.path(), "utf8").trim().split("\r\n");
-  expect(lines[0]).toBe("seq,at,actor,source,action,object,outcome,detail,hash");
+  expect(lines[0]).toBe('"seq","at","actor","source","action","object","outcome","detail","hash"');
   expect(lines.length).toBe(2);
-  expect(lines[1]).toContain(`,host.forget,${host.name},ok,`);
+  expect(lines[1]).toContain(`,"host.forget","${host.name}","ok",`);
 
   await page.getByLabel("Text").fill("nothing has this");
   await page.getByRole("button", { name: "Filter", exact: true }).click();

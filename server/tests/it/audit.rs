@@ -141,14 +141,14 @@ async fn a_spreadsheet_runs_nothing_that_a_client_chose() {
     assert!(header("content-type").starts_with("text/csv"));
     let text = file.text().await.expect("text");
     let lines: Vec<&str> = text.split("\r\n").filter(|line| !line.is_empty()).collect();
-    assert_eq!(lines[0], "seq,at,actor,source,action,object,outcome,detail,hash");
+    assert_eq!(lines[0], r#""seq","at","actor","source","action","object","outcome","detail","hash""#);
     assert_eq!(lines.len(), 3, "{text}");
     assert!(
-        lines[1].contains(",'+1,192.0.2.7,'@SUM(1),\"'=HYPERLINK(\"\"http://evil\"\",\"\"x\"\")\",ok,row 1,"),
+        lines[1].contains(r#","'+1","192.0.2.7","'@SUM(1)","'=HYPERLINK(""http://evil"",""x"")","ok","row 1","#),
         "{}",
         lines[1]
     );
-    assert!(lines[2].contains(",'-1,") && lines[2].contains(",\"a,b\"\"c\","), "{}", lines[2]);
+    assert!(lines[2].contains(",\"'-1\",") && lines[2].contains(",\"a,b\"\"c\","), "{}", lines[2]);
     // A link on another site cannot make a browser fetch it.
     let foreign = browser.client.get(app.url("/transfers/audit?format=csv")).header("sec-fetch-site", "cross-site");
     assert_eq!(foreign.send().await.expect("answer").status(), StatusCode::FORBIDDEN);

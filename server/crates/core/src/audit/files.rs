@@ -150,7 +150,11 @@ fn harmless(text: &str) -> Cow<'_, str> {
 }
 
 fn csv(lines: &[[Cow<'_, str>; 9]]) -> io::Result<Vec<u8>> {
-    let mut writer = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(Vec::new());
+    // A spreadsheet that also splits at semicolons or tabs would find new cells, and formulas, in unquoted text.
+    let mut writer = csv::WriterBuilder::new()
+        .quote_style(csv::QuoteStyle::Always)
+        .terminator(csv::Terminator::CRLF)
+        .from_writer(Vec::new());
     for line in lines {
         writer.write_record(line.iter().map(|cell| cell.as_bytes()))?;
     }
@@ -187,6 +191,13 @@ mod tests {
             assert_eq!(read[0].len(), HEADER.len());
         }
         assert_eq!(harmless("lab-1"), "lab-1");
+    }
+
+    #[test]
+    fn every_cell_is_quoted() {
+        let text = written(&[row("a;=1+1", "b\t=2")], AuditFormat::Csv).expect("written");
+        let text = String::from_utf8(text).expect("UTF-8");
+        assert!(text.ends_with(",\"anna\",\"::1\",\"host.add\",\"a;=1+1\",\"ok\",\"b\t=2\",\"ab\"\r\n"), "{text}");
     }
 
     #[test]
