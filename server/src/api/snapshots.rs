@@ -92,7 +92,7 @@ pub async fn list_snapshots(
 }
 
 /// Takes a snapshot in. The body is the database as `etcdctl snapshot save` writes it, or a member's copied `db` without etcd's digest
-/// at its end; it is good only when all of it came and is whole.
+/// at its end; it is good only when all of it came and is whole. It can be inside a gzip, tar or zip file.
 #[utoipa::path(post, path = "/api/v1/snapshots", tag = "snapshots", params(SnapshotUpload),
     request_body(content = [u8], content_type = "application/octet-stream"),
     responses((status = 201, body = Snapshot)))]

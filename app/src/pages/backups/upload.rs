@@ -95,7 +95,7 @@ fn content(open: RwSignal<bool>, of: Of, vaults: RwSignal<Vec<Vault>>, kept: Cal
     let close = Callback::new(move |()| open.set(false));
     view! {
         <p class="muted">
-            "A snapshot as etcdctl saves it, or a copy of a member's "<code>"member/snap/db"</code>". It is checked to its end before it counts as good."
+            "A snapshot as etcdctl saves it, or a copy of a member's "<code>"member/snap/db"</code>", optionally as .gz, .tar.gz or .zip. The console verifies it during the upload."
         </p>
         {known}
         <Select label="Into the vault" name="upload_vault" value=vault options=vaults/>

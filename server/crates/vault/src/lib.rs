@@ -13,6 +13,7 @@ mod probe;
 mod s3;
 mod seal;
 mod sink;
+mod unpack;
 mod vault;
 mod writer;
 
@@ -20,5 +21,6 @@ pub use digests::{Damage, Digested, Digests, Shape};
 pub use error::VaultError;
 pub use local::Room;
 pub use seal::recipient_of;
+pub use unpack::{Unpacked, unpack};
 pub use vault::{ByteStream, Entry, Reading, Vault, VaultSecrets};
 pub use writer::{Writer, Written};

@@ -11,15 +11,18 @@ use crate::{
     vaults::vault_problem,
 };
 use bytes::Bytes;
-use futures::{Stream, StreamExt};
+use futures::{
+    Stream, StreamExt,
+    stream::{self, BoxStream},
+};
 use quorate_domain::{
     ClusterId, Problem, ProblemKind, SnapshotId, VaultId,
     live::LiveMessage,
     snapshots::{Manifest, Origin, Snapshot, SnapshotState, Vault},
     wide::Wide,
 };
-use quorate_vault::{Shape, Vault as Place, VaultError, Writer, Written, names};
-use std::time::Duration;
+use quorate_vault::{Shape, Unpacked, Vault as Place, VaultError, Writer, Written, names, unpack};
+use std::{io, time::Duration};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +30,8 @@ use tokio_util::sync::CancellationToken;
 const CHUNK: Duration = Duration::from_secs(60);
 /// What a file is named after that nobody named.
 const NAMELESS: &str = "uploaded";
+
+type Body = BoxStream<'static, io::Result<Bytes>>;
 
 /// What somebody brings.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +58,7 @@ struct Job {
 }
 
 impl Console {
-    /// Takes a database in, and answers when it is good. What is in it is not known before it was checked. Dropping the future
+    /// Takes a database in, decompressing it if necessary, and answers when it is good. What is in it is not known before it was checked. Dropping the future
     /// does not end it; the end of `body` does.
     ///
     /// # Errors
@@ -65,7 +70,7 @@ impl Console {
         body: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
     ) -> Result<Snapshot, CoreError> {
         let job = self.begin_upload(permit, &new).await?;
-        let console = self.clone();
+        let (console, body) = (self.clone(), complete(body, new.bytes));
         // In a task of its own: whoever hangs up drops the request, and what came so far has to go all the same.
         let task = tokio::spawn(async move { console.see_upload_through(job, new.bytes, body).await });
         task.await.map_err(|error| CoreError::caused("an upload broke", error))?
@@ -102,12 +107,7 @@ impl Console {
         Ok(Job { vault: row.vault, place, snapshot, cluster: new.cluster.clone(), cancel, draft })
     }
 
-    async fn see_upload_through<E: std::fmt::Display>(
-        &self,
-        job: Job,
-        bytes: Option<u64>,
-        body: impl Stream<Item = Result<Bytes, E>> + Unpin,
-    ) -> Result<Snapshot, CoreError> {
+    async fn see_upload_through(&self, job: Job, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
         let (id, name, place) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.place.clone());
         let ended = self.upload(job, bytes, body).await;
         if let Ok(runtime) = self.runtime() {
@@ -137,15 +137,15 @@ impl Console {
         Ok(())
     }
 
-    async fn upload<E: std::fmt::Display>(
-        &self,
-        job: Job,
-        bytes: Option<u64>,
-        body: impl Stream<Item = Result<Bytes, E>> + Unpin,
-    ) -> Result<Snapshot, CoreError> {
+    async fn upload(&self, job: Job, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
         let Job { vault, place, mut snapshot, cluster, cancel, draft } = job;
+        let unpacked = cancel.run_until_cancelled(unpack(body)).await.ok_or_else(|| self.cancelled())?;
+        let Unpacked { chunks, size } = unpacked.map_err(unreadable)?;
+        let bytes = size.or(bytes);
+        snapshot.expected = Wide(bytes.unwrap_or_default());
+        room::within_budget(&vault, snapshot.expected.0)?;
         let writer = place.writer(&snapshot.name, Shape::Database, bytes).await.map_err(vault_problem)?;
-        let written = self.drain(writer, &vault, &mut snapshot, bytes, body, &cancel).await?;
+        let written = self.drain(writer, &vault, &mut snapshot, chunks, &cancel).await?;
         snapshot.bytes = Wide(written.bytes);
         snapshot.expected = snapshot.bytes;
         snapshot.sha256 = written.sha256;
@@ -172,20 +172,19 @@ impl Console {
     }
 
     /// A body in a writer, to its end.
-    async fn drain<E: std::fmt::Display>(
+    async fn drain(
         &self,
         mut writer: Writer,
         vault: &Vault,
         snapshot: &mut Snapshot,
-        bytes: Option<u64>,
-        mut body: impl Stream<Item = Result<Bytes, E>> + Unpin,
+        mut body: Body,
         cancel: &CancellationToken,
     ) -> Result<Written, CoreError> {
         let mut told = Instant::now();
         let broken = loop {
-            match cancel.run_until_cancelled(timeout(CHUNK, body.next())).await {
+            match cancel.run_until_cancelled(body.next()).await {
                 None => break self.cancelled(),
-                Some(Ok(Some(Ok(chunk)))) => {
+                Some(Some(Ok(chunk))) => {
                     let more = writer.bytes().saturating_add(chunk.len() as u64);
                     if let Err(full) = room::within_budget(vault, more) {
                         break full;
@@ -198,13 +197,8 @@ impl Console {
                     snapshot.bytes = Wide(writer.bytes());
                     self.note_progress_at_times(snapshot, &mut told).await;
                 }
-                Some(Ok(None)) if bytes.is_none_or(|bytes| bytes == writer.bytes()) => {
-                    return writer.finish().await.map_err(unfit);
-                }
-                Some(Ok(None | Some(Err(_))) | Err(_)) => {
-                    break Problem::new(ProblemKind::Invalid, "The file broke off before its end; send it again")
-                        .into();
-                }
+                Some(None) => return writer.finish().await.map_err(unfit),
+                Some(Some(Err(error))) => break unreadable(error),
             }
         };
         writer.abandon().await;
@@ -217,6 +211,28 @@ impl Console {
             false => CoreError::conflict("The upload was cancelled"),
         }
     }
+}
+
+/// `body`, with an error if it stalls, fails or does not have the announced length.
+fn complete<E: Send + 'static>(
+    body: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
+    announced: Option<u64>,
+) -> Body {
+    stream::try_unfold((body, 0), move |(mut body, received)| async move {
+        match timeout(CHUNK, body.next()).await {
+            Ok(Some(Ok(chunk))) => {
+                let received = received + chunk.len() as u64;
+                Ok(Some((chunk, (body, received))))
+            }
+            Ok(None) if announced.is_none_or(|announced| announced == received) => Ok(None),
+            _ => Err(io::Error::other("the upload was interrupted; send the file again")),
+        }
+    })
+    .boxed()
+}
+
+fn unreadable(error: io::Error) -> CoreError {
+    Problem::field("file", format!("Cannot read the file: {error}")).into()
 }
 
 /// What is wrong with a file is said at the file.

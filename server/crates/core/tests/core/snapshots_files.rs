@@ -168,3 +168,22 @@ async fn an_upload_is_cancelled_by_whoever_looks_at_the_list_and_ends_with_the_c
     assert!(told.title.contains("stopping"), "{told:?}");
     assert_eq!((rows(&stage).await, stage.files()), (1, files));
 }
+
+#[tokio::test]
+async fn a_compressed_snapshot_is_stored_uncompressed_within_the_budget() {
+    let stage = Stage::raise(1, 2).await;
+    let own = stage.taken().await;
+    let gzip = std::process::Command::new("gzip").arg("-1c").arg(stage.vault_dir().join(&own.name)).output();
+    let gzip = gzip.expect("gzip runs").stdout;
+    let stored = brought(&stage, &gzip, Some(gzip.len() as u64), "orders").await.expect("uploaded");
+    assert_eq!((stored.bytes, &stored.sha256, stored.sealed_by_etcd), (own.bytes, &own.sha256, Some(true)));
+
+    let files = stage.files();
+    let truncated = brought(&stage, &gzip[..gzip.len() - 4], None, "orders").await.expect_err("truncated");
+    assert_eq!(truncated.fields[0].field, "file", "{truncated:?}");
+    // The upload never ends, so only the size in the database's header can cause the refusal.
+    stage.set_budget(2 * own.bytes.0 + own.bytes.0 / 2).await;
+    let full = stalled(&stage, &gzip[..gzip.len() / 4]).await.expect("answered").expect_err("over the budget");
+    assert_eq!((full.kind, rows(&stage).await, stage.files()), (ProblemKind::Conflict, 2, files));
+    stage.console.stop().await;
+}

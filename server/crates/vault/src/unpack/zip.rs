@@ -1,0 +1,90 @@
+//! Reads a zip file front to back, without its central directory.
+//!
+//! The `zip` crate needs to seek for entries whose size follows their data, which is how macOS, Java and pipes write them.
+
+use super::archive::{invalid, read_up_to};
+use flate2::{CrcReader, bufread::DeflateDecoder};
+use std::io::{self, BufRead, Read};
+
+const FILE: u32 = 0x0403_4b50;
+const DIRECTORY: u32 = 0x0201_4b50;
+const DESCRIPTOR: u32 = 0x0807_4b50;
+const FLAG_ENCRYPTED: u16 = 1;
+const FLAG_DESCRIPTOR: u16 = 1 << 3;
+const STORED: u16 = 0;
+const DEFLATED: u16 = 8;
+
+/// Calls `visit`, which must read to the end, with the content of each file. Stops at the central directory.
+pub(super) fn for_each_file(
+    source: &mut impl BufRead,
+    mut visit: impl FnMut(&mut dyn Read) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut signature = u32_le(source)?;
+    while signature == FILE {
+        let (_version, flags, method, _modified) = (u16_le(source)?, u16_le(source)?, u16_le(source)?, u32_le(source)?);
+        let (mut crc, _compressed_size, size) = (u32_le(source)?, u32_le(source)?, u32_le(source)?);
+        let (name_length, extra_length) = (u16_le(source)?, u16_le(source)?);
+        read_up_to(source, name_length.into())?;
+        let extra = read_up_to(source, extra_length.into())?;
+        let content: Box<dyn Read + '_> = match method {
+            _ if flags & FLAG_ENCRYPTED != 0 => return Err(invalid("the zip file is encrypted; extract it first")),
+            STORED if size == u32::MAX => Box::new(source.by_ref().take(zip64_size(&extra)?)),
+            STORED => Box::new(source.by_ref().take(size.into())),
+            DEFLATED => Box::new(DeflateDecoder::new(source.by_ref())),
+            _ => {
+                return Err(invalid(format!(
+                    "zip compression method {method} is not supported; extract the file first"
+                )));
+            }
+        };
+        let mut content = CrcReader::new(content);
+        visit(&mut content)?;
+        let actual_crc = content.crc().sum();
+        drop(content);
+        if flags & FLAG_DESCRIPTOR == 0 {
+            signature = u32_le(source)?;
+        } else {
+            (crc, signature) = descriptor(source)?;
+        }
+        if crc != actual_crc {
+            return Err(invalid("a checksum in the zip file does not match; create the archive again"));
+        }
+    }
+    if signature == DIRECTORY { Ok(()) } else { Err(invalid("the zip file is damaged; create the archive again")) }
+}
+
+/// Reads a data descriptor. Returns its checksum and the next signature.
+fn descriptor(source: &mut impl Read) -> io::Result<(u32, u32)> {
+    let first = u32_le(source)?;
+    let crc = if first == DESCRIPTOR { u32_le(source)? } else { first };
+    // The two sizes have 4 or 8 bytes each, and not every writer announces which.
+    bytes::<8>(source)?;
+    let next = u32_le(source)?;
+    if matches!(next, FILE | DIRECTORY) {
+        return Ok((crc, next));
+    }
+    bytes::<4>(source)?;
+    Ok((crc, u32_le(source)?))
+}
+
+fn zip64_size(mut extra: &[u8]) -> io::Result<u64> {
+    loop {
+        let (id, length) = (u16_le(&mut extra)?, u16_le(&mut extra)?);
+        if id == 1 {
+            return bytes(&mut extra).map(u64::from_le_bytes);
+        }
+        read_up_to(&mut extra, length.into())?;
+    }
+}
+
+fn u16_le(source: &mut impl Read) -> io::Result<u16> {
+    bytes(source).map(u16::from_le_bytes)
+}
+
+fn u32_le(source: &mut impl Read) -> io::Result<u32> {
+    bytes(source).map(u32::from_le_bytes)
+}
+
+fn bytes<const N: usize>(source: &mut impl Read) -> io::Result<[u8; N]> {
+    read_up_to(source, N)?.try_into().map_err(|_| invalid("the zip file is truncated; upload it again"))
+}
