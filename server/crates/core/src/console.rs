@@ -88,6 +88,7 @@ impl Console {
             );
         }
         self.sweep_throwaways().await;
+        self.relocate_vaults().await?;
         self.have_a_vault().await?;
         self.tidy_snapshots().await?;
         self.tidy_console_backups().await?;

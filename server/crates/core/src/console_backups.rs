@@ -122,7 +122,7 @@ impl Console {
         })?;
         let actor = Actor::cli();
         let draft = AuditDraft::by(&actor, "console.backup", OBJECT);
-        self.copy_into(vault, actor.label(), draft, None).await
+        self.copy_into(self.at_current_location(vault).await?, actor.label(), draft, None).await
     }
 
     /// Makes a copy of the database beside it, for whoever writes it elsewhere.

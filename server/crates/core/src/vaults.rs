@@ -3,6 +3,7 @@
 //! does not move. What a place is, is the crate `vault`'s; whether it is there, `snapshots::presence`'s.
 
 mod places;
+mod relocate;
 
 use crate::{
     audit::AuditDraft,
@@ -22,6 +23,8 @@ use secrecy::{ExposeSecret, SecretString};
 
 /// The name of the vault that every console begins with.
 const FIRST: &str = "local";
+/// Its directory, relative to the data directory.
+const DEFAULT_DIRECTORY: &str = "vault";
 
 /// Secrets that come with a vault. What is none stays as it is; an empty one is forgotten.
 #[derive(Clone, Default)]
@@ -188,7 +191,7 @@ impl Console {
         if !self.0.store.vaults().await?.is_empty() {
             return Ok(());
         }
-        let directory = self.0.config.data_dir.join("vault").display().to_string();
+        let directory = self.0.config.data_dir.join(DEFAULT_DIRECTORY).display().to_string();
         let place = VaultPlace::Local { directory };
         let new = NewVault { name: FIRST.into(), place, budget: None, recipient: None };
         let mut vault = match self.blank(new) {

@@ -76,6 +76,16 @@ impl Store {
         self.reader().all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(row).collect()
     }
 
+    /// Whether a user ever saved a vault with this directory, according to the audit log.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn vault_directory_was_entered(&self, directory: &str) -> Result<bool> {
+        let query =
+            sqlx::query("SELECT 1 FROM audit WHERE action IN ('vault.create', 'vault.edit') AND detail = ? LIMIT 1");
+        Ok(self.reader().optional(query.bind(directory.to_owned()), READING).await?.is_some())
+    }
+
     /// The vault of this id.
     ///
     /// # Errors

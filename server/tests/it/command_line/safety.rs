@@ -281,3 +281,23 @@ async fn a_copy_in_a_vault_is_made_beside_a_running_console_and_comes_back() {
     assert!(output.status.success(), "{}", words(&output));
     assert!(run(new.path(), &["token", "create", "--name", "ci", "--role", "admin"]).status.success());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_storage_follows_a_console_that_is_restored_into_another_directory() {
+    let ((old, kept), new) = (kept(), dir());
+    let token = token(old.path());
+    drop(Serve::start(old.path()));
+    let backup = run(old.path(), &["backup", "--to", "-"]).stdout;
+    fs::write(&kept.copy, backup).expect("write");
+    assert!(kept.restore(&kept.copy(), new.path(), &[]).status.success());
+    let storage = new.path().join("vault");
+    fs::rename(old.path().join("vault"), &storage).expect("moved");
+
+    let saved = run(new.path(), &["backup", "--vault", "local"]);
+    assert!(saved.status.success(), "before the first start: {}", words(&saved));
+    let serve = Serve::start(new.path());
+    let api = Api::of(&serve, &token);
+    assert_eq!(api.ask(Method::GET, "/vaults", None).await[0]["place"]["directory"], json!(storage));
+    let backups = api.ask(Method::GET, "/console/backups", None).await;
+    assert!(storage.join(backups["backups"][0]["name"].as_str().expect("a name")).is_file(), "{backups}");
+}

@@ -23,7 +23,7 @@ use tempfile::TempDir;
 /// `expected.json`: what the release itself reported about its data.
 #[derive(Deserialize)]
 struct Expected {
-    /// The database stores absolute paths of backup storage, so the archive is unpacked where it was recorded.
+    /// The data directory at the time of recording.
     directory: PathBuf,
     now: i64,
     password: String,
@@ -81,11 +81,15 @@ struct Opened {
 
 impl Opened {
     async fn new(release: &Path) -> Self {
-        let expected: Expected = serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
-        // An interrupted run may have left it behind.
-        let _ = fs::remove_dir_all(&expected.directory);
-        let (parent, name) = (expected.directory.parent().unwrap(), expected.directory.file_name().unwrap());
-        let directory = tempfile::Builder::new().prefix(name).rand_bytes(0).tempdir_in(parent).unwrap();
+        let mut expected: Expected = serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
+        let directory = tempfile::Builder::new().prefix("q").tempdir().unwrap();
+        // Backup storage must follow the data directory to its new path.
+        let moved = |path: &Path| directory.path().join(path.strip_prefix(&expected.directory).unwrap());
+        expected.console_backup = moved(&expected.console_backup);
+        for vault in expected.responses.get_mut("/vaults").unwrap().as_array_mut().unwrap() {
+            let path = &mut vault["place"]["directory"];
+            *path = json!(moved(Path::new(path.as_str().unwrap())));
+        }
         let archive = release.join("data.tar.gz");
         run(Command::new("tar").arg("--no-same-owner").arg("-xzf").arg(archive).arg("-C").arg(directory.path()));
         let app = App::open(directory, TestClock::new(Timestamp(expected.now)), |_| {}).await;
