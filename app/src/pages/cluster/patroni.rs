@@ -9,12 +9,13 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{ClusterId, patroni::PatroniScope};
 
-const COLUMNS: [Column; 5] = [
+const COLUMNS: [Column; 6] = [
     Column::text("Scope"),
     Column::text("Primary"),
     Column::text("TTL"),
     Column::text("Retries for"),
     Column::text("Failsafe mode"),
+    Column::text("Namespace"),
 ];
 
 /// The panel, where there are scopes.
@@ -49,13 +50,14 @@ fn row(scope: &PatroniScope) -> Row {
     let seconds = |n: u32| Cell::Number { value: n.into(), text: format!("{n} s") };
     let none = if scope.initialized { "no leader key" } else { "not initialized" };
     Row {
-        key: scope.scope.clone(),
+        key: format!("{}{}", scope.namespace, scope.name()),
         cells: vec![
-            Cell::Text(scope.scope.clone()),
+            Cell::Text(scope.name()),
             scope.leader.clone().map_or(Cell::Muted(none.into()), Cell::Text),
             seconds(scope.ttl),
             seconds(scope.retry_timeout),
             Cell::Text(if scope.failsafe_mode { "on" } else { "off" }.into()),
+            Cell::Text(scope.namespace.clone()),
         ],
     }
 }

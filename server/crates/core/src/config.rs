@@ -13,6 +13,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Base of the download URL unless an install names another.
     pub etcd_download_url: String,
+    /// Patroni namespaces to search in addition to the default one.
+    pub patroni_namespaces: Vec<String>,
     /// The console's version, shown and compared by open tabs.
     pub version: String,
     /// Ends the process right after this many log entries of operations: the crash tests' way to die at an exact
@@ -36,6 +38,7 @@ impl Config {
         Self {
             data_dir,
             etcd_download_url: UPSTREAM_RELEASES.into(),
+            patroni_namespaces: Vec::new(),
             version: env!("CARGO_PKG_VERSION").into(),
             abort_after_log_entries: None,
             key_index_bytes: 256 << 20,

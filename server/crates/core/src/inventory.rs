@@ -61,6 +61,10 @@ impl Inventory for ConsoleInventory {
         self.0.target(host).await
     }
 
+    fn patroni_namespaces(&self) -> &[String] {
+        &self.0.0.config.patroni_namespaces
+    }
+
     async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError> {
         self.0.0.store.host(host).await
     }

@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 pub struct PatroniScope {
     /// Its name.
     pub scope: String,
+    /// The key prefix that contains the scope, such as `/service/`.
+    pub namespace: String,
+    /// The Citus group, if the scope has groups.
+    pub group: Option<u32>,
     /// Seconds that a leader key lives.
     pub ttl: u32,
     /// Seconds that Patroni goes on trying while etcd does not answer.
@@ -38,6 +42,11 @@ impl Gap {
 }
 
 impl PatroniScope {
+    /// The scope with its Citus group, for display.
+    pub fn name(&self) -> String {
+        self.group.map_or_else(|| self.scope.clone(), |group| format!("{} (Citus group {group})", self.scope))
+    }
+
     /// What it makes of a gap in writes of so many seconds; none if it does not notice.
     pub fn suffers(&self, gap: u32) -> Option<String> {
         let Self { scope, retry_timeout, failsafe_mode, .. } = self;
@@ -49,9 +58,10 @@ impl PatroniScope {
         } else {
             "its primary is demoted: PostgreSQL takes no writes until etcd does"
         };
+        let (name, group) = (self.name(), self.group.map(|group| format!(" --group {group}")).unwrap_or_default());
         Some(format!(
-            "Patroni's {scope} waits {retry_timeout} s for etcd, and writes may stop for {gap} s: {then}. \
-             `patronictl pause {scope}` before keeps it as it is."
+            "Patroni's {name} waits {retry_timeout} s for etcd, and writes may stop for {gap} s: {then}. \
+             `patronictl pause {scope}{group}` before keeps it as it is."
         ))
     }
 }
@@ -62,7 +72,7 @@ pub fn warnings(scopes: &[PatroniScope], gap: Gap) -> Vec<String> {
         Gap::Seconds(gap) => scopes.iter().filter_map(|scope| scope.suffers(gap)).collect(),
         Gap::ForGood if scopes.is_empty() => Vec::new(),
         Gap::ForGood => {
-            let names: Vec<&str> = scopes.iter().map(|s| s.scope.as_str()).collect();
+            let names: Vec<String> = scopes.iter().map(PatroniScope::name).collect();
             vec![format!("Patroni keeps {} here: without this cluster PostgreSQL has no primary.", names.join(", "))]
         }
     }
@@ -73,7 +83,16 @@ mod tests {
     use super::*;
 
     fn scope(retry_timeout: u32, failsafe_mode: bool) -> PatroniScope {
-        PatroniScope { scope: "pg".into(), ttl: 30, retry_timeout, failsafe_mode, leader: None, initialized: true }
+        PatroniScope {
+            scope: "pg".into(),
+            namespace: "/service/".into(),
+            group: None,
+            ttl: 30,
+            retry_timeout,
+            failsafe_mode,
+            leader: None,
+            initialized: true,
+        }
     }
 
     #[test]
@@ -90,5 +109,14 @@ mod tests {
         assert_eq!(warnings(&[scope(10, false), scope(3, false)], Gap::Seconds(5)).len(), 1);
         assert_eq!(warnings(&[scope(10, false), scope(3, false)], Gap::ForGood).len(), 1);
         assert!(warnings(&[], Gap::ForGood).is_empty());
+    }
+
+    #[test]
+    fn a_warning_names_the_citus_group() {
+        let warning = PatroniScope { group: Some(2), ..scope(10, false) }.suffers(10).expect("a warning");
+        assert!(
+            warning.contains("pg (Citus group 2)") && warning.contains("`patronictl pause pg --group 2`"),
+            "{warning}"
+        );
     }
 }

@@ -1,16 +1,18 @@
 //! Patroni's keys. Invariant: read from one member without asking the others, so that it works without quorum too; a
 //! bounded number of keys, and of their values only the few that are shown. What they mean lives in `domain::patroni`.
 
-use crate::{client::MemberClient, error::EtcdError};
-use etcd_client::{GetOptions, KvClient};
+use crate::{
+    client::MemberClient,
+    error::EtcdError,
+    kv::{Range, RangeEnd},
+};
 use quorate_domain::patroni::PatroniScope;
 use serde::Deserialize;
 use std::{collections::BTreeSet, time::Duration};
 
-/// Patroni's default `namespace`.
-const NAMESPACE: &str = "/service/";
-/// A scope has some ten keys; whoever has more than this below `/service/` keeps other things there.
-const KEYS: i64 = 5000;
+const DEFAULT_NAMESPACE: &str = "/service/";
+/// The most keys listed per prefix. A Patroni cluster has about ten.
+const KEYS: i64 = 10_000;
 /// The most scopes that are read.
 const SCOPES: usize = 50;
 
@@ -30,46 +32,87 @@ impl Default for Config {
 }
 
 impl MemberClient {
-    /// The scopes that have a configuration below `/service/`, by name.
+    /// The Patroni clusters in `/service/` and `namespaces`, and in all other namespaces if the keyspace is small.
     ///
     /// # Errors
     /// [`EtcdError`], among them that this cluster wants a login; dropping the future gives the requests up.
-    pub async fn patroni_scopes(&self, deadline: Duration) -> Result<Vec<PatroniScope>, EtcdError> {
-        self.call(deadline, async |etcd| {
-            let mut kv = etcd.kv_client();
-            let keys = GetOptions::new().with_prefix().with_keys_only().with_limit(KEYS).with_serializable();
-            let found = kv.get(NAMESPACE, Some(keys)).await?;
-            let keys: BTreeSet<&str> = found.kvs().iter().filter_map(|pair| pair.key_str().ok()).collect();
-            let mut scopes = Vec::new();
-            for scope in keys.iter().filter_map(|key| scope_of(key)).take(SCOPES) {
-                let config = value(&mut kv, scope, "config").await?.unwrap_or_default();
-                let Config { ttl, retry_timeout, failsafe_mode } = serde_json::from_slice(&config).unwrap_or_default();
-                let leader = value(&mut kv, scope, "leader").await?;
-                scopes.push(PatroniScope {
-                    scope: scope.to_owned(),
-                    ttl,
-                    retry_timeout,
-                    failsafe_mode,
-                    leader: leader.map(|name| String::from_utf8_lossy(&name).into_owned()),
-                    initialized: keys.contains(format!("{NAMESPACE}{scope}/initialize").as_str()),
-                });
+    pub async fn patroni_scopes(
+        &self,
+        namespaces: &[String],
+        deadline: Duration,
+    ) -> Result<Vec<PatroniScope>, EtcdError> {
+        let mut known: Vec<String> = namespaces.iter().map(|namespace| as_prefix(namespace)).collect();
+        known.push(DEFAULT_NAMESPACE.into());
+        let keys = self.patroni_candidates(&known, deadline).await?;
+        let mut scopes = Vec::new();
+        for directory in keys.iter().filter_map(|key| key.strip_suffix("/config")) {
+            let initialized = keys.contains(&format!("{directory}/initialize"));
+            let Some((namespace, scope, group)) = locate(directory, &known, initialized) else { continue };
+            let value = async |name: &str| {
+                let range = Range { serializable: true, ..Range::of(format!("{directory}/{name}")) };
+                self.range(&range, deadline).await.map(|mut reply| reply.pairs.pop().map(|pair| pair.value))
+            };
+            let config = value("config").await?.unwrap_or_default();
+            let Config { ttl, retry_timeout, failsafe_mode } = serde_json::from_slice(&config).unwrap_or_default();
+            let leader = value("leader").await?.map(|name| String::from_utf8_lossy(&name).into_owned());
+            let (namespace, scope) = (namespace.to_owned(), scope.to_owned());
+            scopes.push(PatroniScope {
+                scope,
+                namespace,
+                group,
+                ttl,
+                retry_timeout,
+                failsafe_mode,
+                leader,
+                initialized,
+            });
+            if scopes.len() == SCOPES {
+                break;
             }
-            Ok(scopes)
-        })
-        .await
+        }
+        Ok(scopes)
+    }
+
+    /// Counts first, because etcd reads the values even for a keys-only listing.
+    async fn patroni_candidates(&self, known: &[String], deadline: Duration) -> Result<BTreeSet<String>, EtcdError> {
+        let below = |prefix: &str| Range {
+            end: RangeEnd::of_prefix(prefix.as_bytes()),
+            limit: KEYS,
+            keys_only: true,
+            serializable: true,
+            ..Range::of(prefix)
+        };
+        let count = self.range(&Range { count_only: true, ..below("/") }, deadline).await;
+        let small = count.is_ok_and(|reply| reply.count <= KEYS.unsigned_abs());
+        let prefixes = if small { vec!["/"] } else { known.iter().map(String::as_str).collect() };
+        let (mut keys, mut failure) = (BTreeSet::new(), None);
+        for prefix in prefixes {
+            // The etcd user may have access to only some of the namespaces.
+            match self.range(&below(prefix), deadline).await {
+                Ok(reply) => keys.extend(reply.pairs.into_iter().filter_map(|pair| String::from_utf8(pair.key).ok())),
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.filter(|_| keys.is_empty()).map_or(Ok(keys), Err)
     }
 }
 
-async fn value(kv: &mut KvClient, scope: &str, name: &str) -> Result<Option<Vec<u8>>, EtcdError> {
-    let options = GetOptions::new().with_serializable();
-    let answer = kv.get(format!("{NAMESPACE}{scope}/{name}"), Some(options)).await?;
-    Ok(answer.kvs().first().map(|pair| pair.value().to_vec()))
+/// `db` and `/db` both become `/db/`, as in Patroni.
+fn as_prefix(namespace: &str) -> String {
+    namespace.split('/').filter(|part| !part.is_empty()).fold("/".to_owned(), |prefix, part| format!("{prefix}{part}/"))
 }
 
-/// The scope whose configuration `key` is.
-fn scope_of(key: &str) -> Option<&str> {
-    let scope = key.strip_prefix(NAMESPACE)?.strip_suffix("/config")?;
-    (!scope.is_empty() && !scope.contains('/')).then_some(scope)
+/// Splits `/<namespace>/<scope>[/<group>]`. Outside the known namespaces, any application can have a `config` key, so Patroni's
+/// `initialize` key is required too.
+fn locate<'a>(directory: &'a str, known: &[String], initialized: bool) -> Option<(&'a str, &'a str, Option<u32>)> {
+    let split = |path: &'a str| path.rfind('/').map(|at| path.split_at(at + 1)).filter(|(_, name)| !name.is_empty());
+    let (parent, name) = split(directory)?;
+    let plain = (parent, name, None);
+    let grouped = name.parse().ok().zip(split(parent.trim_end_matches('/')));
+    let grouped = grouped.map(|(group, (namespace, scope))| (namespace, scope, Some(group)));
+    let in_known =
+        [Some(plain), grouped].into_iter().flatten().find(|(namespace, ..)| known.iter().any(|k| k == namespace));
+    in_known.or_else(|| initialized.then(|| grouped.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
 }
 
 #[cfg(test)]
@@ -77,12 +120,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_configuration_right_below_its_scope_counts() {
-        assert_eq!(scope_of("/service/pg-main/config"), Some("pg-main"));
-        for other in
-            ["/service/pg/leader", "/service/pg/0/config", "/service//config", "/services/pg/config", "/service/"]
-        {
-            assert_eq!(scope_of(other), None, "{other}");
+    fn a_directory_splits_into_namespace_scope_and_group() {
+        let known = [as_prefix("service")];
+        assert_eq!(locate("/service/pg", &known, false), Some(("/service/", "pg", None)));
+        assert_eq!(locate("/service/15", &known, false), Some(("/service/", "15", None)));
+        assert_eq!(locate("/service/pg/0", &known, false), Some(("/service/", "pg", Some(0))));
+        assert_eq!(locate("/a/b/pg/12", &known, true), Some(("/a/b/", "pg", Some(12))));
+        assert_eq!(locate("/db/15", &known, true), Some(("/db/", "15", None)));
+        assert_eq!(locate("/pg", &known, true), Some(("/", "pg", None)));
+        for other in ["/service/pg/members", "/service/", "/app/web", ""] {
+            assert_eq!(locate(other, &known, false), None, "{other}");
         }
     }
 

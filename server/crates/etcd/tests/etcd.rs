@@ -1,7 +1,10 @@
 //! The client against real etcd processes. Invariant: nothing here asserts how long a thing took; deadlines are asserted
 //! by their kind of error.
 
-use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberEndpoint, bootstrap_member_id};
+use quorate_etcd::{
+    Consistency, EtcdError, MemberClient, MemberEndpoint, bootstrap_member_id,
+    etcd_client::{Txn, TxnOp},
+};
 use quorate_testkit::{
     etcd::{CALL, EtcdCluster, PATIENCE, VERSION},
     until::until,
@@ -48,7 +51,7 @@ async fn patroni_scopes_are_found_by_their_configuration() {
     let cluster = EtcdCluster::start(1).await;
     cluster.leader_among(&[0]).await;
     let client = cluster.client(0);
-    assert_eq!(client.patroni_scopes(CALL).await.expect("none"), []);
+    assert_eq!(client.patroni_scopes(&[], CALL).await.expect("none"), []);
     for (key, value) in [
         ("/service/pg-main/config", r#"{"ttl":20,"loop_wait":5,"retry_timeout":7,"failsafe_mode":true}"#),
         ("/service/pg-main/leader", "db1"),
@@ -58,10 +61,35 @@ async fn patroni_scopes_are_found_by_their_configuration() {
     ] {
         client.canary_put(key.as_bytes(), value.as_bytes(), CALL).await.expect("put");
     }
-    let scopes = client.patroni_scopes(CALL).await.expect("scopes");
+    let scopes = client.patroni_scopes(&[], CALL).await.expect("scopes");
     let said: Vec<_> = scopes.iter().map(|s| (s.scope.as_str(), s.ttl, s.retry_timeout, s.leader.as_deref())).collect();
     assert_eq!(said, [("pg-main", 20, 7, Some("db1")), ("pg-new", 30, 10, None)]);
     assert!(scopes[0].failsafe_mode && scopes[0].initialized && !scopes[1].failsafe_mode && !scopes[1].initialized);
+}
+
+#[tokio::test]
+async fn patroni_is_found_in_citus_groups_and_other_namespaces() {
+    let cluster = EtcdCluster::start(1).await;
+    cluster.leader_among(&[0]).await;
+    let client = cluster.client(0);
+    for key in ["/app/web/config", "/db/main/config", "/db/main/initialize", "/service/citus/1/config"] {
+        client.canary_put(key.as_bytes(), b"{}", CALL).await.expect("put");
+    }
+    let found = async |namespaces: &[String]| -> Vec<String> {
+        let scopes = client.patroni_scopes(namespaces, CALL).await.expect("scopes");
+        scopes.iter().map(|scope| format!("{}{}", scope.namespace, scope.name())).collect()
+    };
+    let both = ["/db/main", "/service/citus (Citus group 1)"];
+    assert_eq!(found(&[]).await, both);
+
+    let mut etcd =
+        quorate_etcd::etcd_client::Client::connect([cluster.member(0).client_url()], None).await.expect("connect");
+    for batch in 0..100 {
+        let puts: Vec<TxnOp> = (0..100).map(|n| TxnOp::put(format!("/a/{batch}/{n}"), "", None)).collect();
+        etcd.txn(Txn::new().and_then(puts)).await.expect("put");
+    }
+    assert_eq!(found(&[]).await, both[1..], "a large keyspace is not searched");
+    assert_eq!(found(&["db".into()]).await, both);
 }
 
 #[tokio::test]

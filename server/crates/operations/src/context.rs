@@ -52,6 +52,11 @@ pub trait Inventory: Send + Sync {
     /// The store failed.
     async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError>;
 
+    /// Patroni namespaces to search in addition to the default one.
+    fn patroni_namespaces(&self) -> &[String] {
+        &[]
+    }
+
     /// Whether this console has ever changed anything on a host.
     ///
     /// # Errors

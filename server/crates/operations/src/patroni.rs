@@ -40,7 +40,10 @@ impl Planner {
         let target = MemberTarget::from(member);
         let ask = async {
             let client = self.client(&ClusterTarget::from(cluster), &target).await?;
-            client.patroni_scopes(DEADLINE).await.map_err(|error| error.to_string())
+            client
+                .patroni_scopes(self.inventory.patroni_namespaces(), DEADLINE)
+                .await
+                .map_err(|error| error.to_string())
         };
         timeout(DEADLINE, ask).await.unwrap_or_else(|_| Err(format!("{} does not answer", member.name)))
     }
