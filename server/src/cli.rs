@@ -5,6 +5,7 @@ mod accounts;
 mod audit;
 mod clusters;
 mod healthcheck;
+mod log_filter;
 mod safety;
 mod secrets;
 mod tokens;
@@ -12,7 +13,7 @@ mod tokens;
 use crate::{
     http::{cidr::Cidr, public_url::PublicUrl},
     serve::{self, StartError},
-    settings::{Overrides, Settings},
+    settings::{Overrides, Settings, parse_listen},
 };
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use quorate_core::audit::{SyslogServer, WebhookUrl};
@@ -103,7 +104,7 @@ enum Command {
 #[derive(Args)]
 struct Serve {
     /// Address and port to listen on [default: 127.0.0.1:3000]
-    #[arg(long, env = "QUORATE_LISTEN", value_name = "ADDRESS:PORT")]
+    #[arg(long, env = "QUORATE_LISTEN", value_name = "ADDRESS:PORT", value_parser = parse_listen)]
     listen: Option<SocketAddr>,
     /// The URL people type; other host names than its own and loopback ones are refused [default: http://<listen>]
     #[arg(long, env = "QUORATE_PUBLIC_URL", value_name = "URL")]
@@ -114,6 +115,9 @@ struct Serve {
     /// Where etcd's releases are downloaded from, in upstream's layout
     #[arg(long, env = "QUORATE_ETCD_DOWNLOAD_URL", value_name = "URL")]
     etcd_download_url: Option<String>,
+    /// Patroni namespace to search in clusters with more than 10,000 keys, in addition to /service/; repeatable
+    #[arg(long, env = "QUORATE_PATRONI_NAMESPACE", value_name = "PREFIX", value_delimiter = ',')]
+    patroni_namespace: Vec<String>,
     #[command(flatten)]
     tls: Tls,
     #[command(flatten)]
@@ -184,6 +188,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         overrides.public_url.clone_from(&serve.public_url);
         overrides.trusted_proxy.clone_from(&serve.trusted_proxy);
         overrides.etcd_download_url.clone_from(&serve.etcd_download_url);
+        overrides.patroni_namespace.clone_from(&serve.patroni_namespace);
         overrides.tls_cert.clone_from(&serve.tls.tls_cert);
         overrides.tls_key.clone_from(&serve.tls.tls_key);
         overrides.tls_self_signed = serve.tls.tls_self_signed;
@@ -248,7 +253,7 @@ async fn dispatch(command: Command, settings: Settings) -> Result<ExitCode, Star
 
 fn log_to_stderr(settings: &Settings, command: &Command) {
     let words = if matches!(command, Command::Serve(_)) { settings.log.as_str() } else { "warn" };
-    let filter = EnvFilter::try_new(words).unwrap_or_else(|error| {
+    let filter = log_filter::parse(words).unwrap_or_else(|error| {
         eprintln!("quorate: --log {words}: {error}; using info");
         EnvFilter::new("info")
     });
@@ -284,5 +289,12 @@ mod tests {
     #[test]
     fn passwords_are_never_arguments() {
         assert!(Cli::try_parse_from(["quorate", "user", "add", "--name", "a", "--password", "x"]).is_err());
+    }
+
+    #[test]
+    fn listen_flags_accept_localhost() {
+        for command in ["serve", "healthcheck"] {
+            assert!(Cli::try_parse_from(["quorate", command, "--listen", "localhost:3000"]).is_ok(), "{command}");
+        }
     }
 }

@@ -9,7 +9,10 @@ use figment::{
 use quorate_core::audit::{AuditSink, SyslogServer, WebhookUrl};
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
-use std::{net::SocketAddr, path::PathBuf};
+use std::{
+    net::{SocketAddr, ToSocketAddrs},
+    path::PathBuf,
+};
 
 /// Everything that can be set, as it stands in a config file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +21,7 @@ pub struct Settings {
     /// Where the database, its key and caches are.
     pub data_dir: PathBuf,
     /// Address and port to listen on.
+    #[serde(deserialize_with = "deserialize_listen")]
     pub listen: SocketAddr,
     /// The URL people type; `http://<listen>` if left out.
     pub public_url: Option<PublicUrl>,
@@ -25,6 +29,8 @@ pub struct Settings {
     pub trusted_proxy: Vec<Cidr>,
     /// Where etcd's releases are downloaded from.
     pub etcd_download_url: String,
+    /// Patroni namespaces to search in addition to `/service/`.
+    pub patroni_namespace: Vec<String>,
     /// What is logged, in `tracing`'s filter words.
     pub log: String,
     /// Where the master key is, if not in the data directory.
@@ -67,6 +73,7 @@ impl Default for Settings {
             public_url: None,
             trusted_proxy: Vec::new(),
             etcd_download_url: quorate_core::config::UPSTREAM_RELEASES.into(),
+            patroni_namespace: Vec::new(),
             log: "info".into(),
             master_key: None,
             tls_cert: None,
@@ -98,6 +105,9 @@ pub struct Overrides {
     /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_download_url: Option<String>,
+    /// See [`Settings`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub patroni_namespace: Vec<String>,
     /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
@@ -169,6 +179,28 @@ pub enum SettingsError {
     /// The secret is none.
     #[error("{} holds fewer than 16 characters: that is no secret", .0.display())]
     ShortSecret(PathBuf),
+}
+
+/// Parses `ADDRESS:PORT`, `NAME:PORT`, `:PORT` (all IPv4 addresses) or `PORT` (loopback). A name resolves to IPv4 if it can.
+///
+/// # Errors
+/// The text has none of these forms, or the name does not resolve.
+pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
+    let address = match text.rsplit_once(':') {
+        None => format!("127.0.0.1:{text}"),
+        Some(("", port)) => format!("0.0.0.0:{port}"),
+        // Minimal containers have no /etc/hosts.
+        Some(("localhost", port)) => format!("127.0.0.1:{port}"),
+        Some(_) => text.to_owned(),
+    };
+    let invalid =
+        |cause: String| format!("cannot listen on \"{text}\" ({cause}); use HOST:PORT, such as localhost:3000");
+    let resolved = address.to_socket_addrs().map_err(|error| invalid(error.to_string()))?;
+    resolved.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| invalid("the name has no address".into()))
+}
+
+fn deserialize_listen<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::Error> {
+    parse_listen(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 
 impl Settings {
@@ -280,6 +312,23 @@ mod tests {
         assert_eq!(settings.log, "warn");
         assert_eq!(settings.trusted_proxy.len(), 1);
         assert_eq!(settings.public_url().to_string(), "http://127.0.0.1:4000");
+    }
+
+    #[test]
+    fn a_listen_address_can_be_a_name_or_a_port() {
+        let listen = |text: &str| {
+            let file = file(&format!("listen = \"{text}\""));
+            Settings::load(Some(file.path()), &Overrides::default()).map(|settings| settings.listen.to_string())
+        };
+        for (text, address) in [
+            ("localhost:3000", "127.0.0.1:3000"),
+            ("3001", "127.0.0.1:3001"),
+            (":3002", "0.0.0.0:3002"),
+            ("[::1]:3003", "[::1]:3003"),
+        ] {
+            assert_eq!(listen(text).expect(text), address);
+        }
+        assert!(listen("localhost").expect_err("no port").to_string().contains("HOST:PORT"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! that serves TLS is asked through it, and whatever certificate it has will do: nothing that is secret is said, and whether
 //! people trust it is another question than whether it is ready.
 
-use crate::settings::Settings;
+use crate::settings::{Settings, parse_listen};
 use clap::Args;
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
@@ -24,7 +24,7 @@ const SPEAKS_TLS: u16 = 400;
 #[derive(Args)]
 pub(super) struct Healthcheck {
     /// Where it listens, if not where the settings say
-    #[arg(long, env = "QUORATE_LISTEN", value_name = "ADDRESS:PORT")]
+    #[arg(long, env = "QUORATE_LISTEN", value_name = "ADDRESS:PORT", value_parser = parse_listen)]
     listen: Option<SocketAddr>,
 }
 

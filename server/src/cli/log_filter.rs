@@ -1,0 +1,48 @@
+//! Parses the `log` setting. `tracing` reads any unknown word as a module name, which would turn all logging off.
+
+use tracing_subscriber::{EnvFilter, filter::LevelFilter};
+
+/// Accepts the level names of syslog and etcd too. Fails if the filter is only a word that looks like a misspelled level.
+pub(super) fn parse(setting: &str) -> Result<EnvFilter, String> {
+    let directives = setting.split(',').map(str::trim).filter(|directive| !directive.is_empty());
+    let directives: Vec<String> = directives
+        .map(|directive| match directive.rsplit_once('=') {
+            Some((target, name)) => format!("{target}={}", level(name)),
+            None => level(directive).to_owned(),
+        })
+        .collect();
+    let is_unknown = |word: &String| {
+        word.chars().all(|c| c.is_ascii_alphabetic()) && word != "quorate" && word.parse::<LevelFilter>().is_err()
+    };
+    if directives.iter().all(is_unknown) {
+        return Err("expected error, warn, info, debug, trace or MODULE=LEVEL".into());
+    }
+    EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())
+}
+
+fn level(name: &str) -> &str {
+    match name.to_ascii_lowercase().as_str() {
+        "warning" => "warn",
+        "err" | "crit" | "critical" | "fatal" | "panic" => "error",
+        "notice" => "info",
+        _ => name,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::{Overrides, Settings};
+    use std::path::Path;
+
+    #[test]
+    fn common_level_names_are_levels_and_typos_are_errors() {
+        let parsed = |setting: &str| parse(setting).map(|filter| filter.to_string()).ok();
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases/log-warning.toml");
+        let settings = Settings::load(Some(&file), &Overrides::default()).expect("settings");
+        assert_eq!(parsed(&settings.log).as_deref(), Some("warn"));
+        assert_eq!(parsed("FATAL, hyper=Warning").as_deref(), Some("hyper=warn,error"));
+        assert_eq!(parsed("quorate_core").as_deref(), Some("quorate_core=trace"));
+        assert_eq!((parsed("inof"), parsed("")), (None, None));
+    }
+}
