@@ -101,27 +101,36 @@ pub(crate) fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option
         return None;
     }
     let line = |needle: &str| stderr.lines().find(|l| l.contains(needle)).map(|l| l.trim().to_owned());
-    const REFUSALS: [&str; 6] = [
+    const REFUSALS: [&str; 8] = [
         "is not in the sudoers file",
         "is not allowed to execute",
         "is not allowed to run sudo",
         "may not run sudo",
         "unable to change to root gid",
         "effective uid is not 0",
+        "must be owned by uid 0 and have the setuid bit set",
+        "I'm afraid I can't do that",
     ];
     if let Some(detail) = REFUSALS.iter().find_map(|needle| line(needle)) {
         return Some(RemoteError::SudoRefused { host, user, detail });
     }
-    if stderr.contains("sudo: a password is required") || stderr.contains("sudo: no password was provided") {
-        let tried = stderr.contains("Sorry, try again") || stderr.contains("incorrect password attempt");
-        return Some(if tried {
-            RemoteError::SudoPasswordWrong { host, user }
-        } else {
-            RemoteError::SudoPasswordMissing { host, user }
-        });
-    }
-    if stderr.contains("incorrect password attempt") {
+    // The command can print similar words, so these count only after sudo's own prefix. sudo-rs has used both prefixes.
+    let own = stderr.lines().filter_map(|line| line.split_once("sudo: ").or_else(|| line.split_once("sudo-rs: ")));
+    let own = own.map(|(_, message)| message).collect::<Vec<_>>().join("\n").to_lowercase();
+    const WRONG: [&str; 3] =
+        ["incorrect password attempt", "incorrect authentication attempt", "authentication failed, try again"];
+    const MISSING: [&str; 4] = [
+        "a password is required",
+        "no password was provided",
+        "interactive authentication is required",
+        "authentication required but not attempted",
+    ];
+    let missing = MISSING.iter().any(|text| own.contains(text));
+    if WRONG.iter().any(|text| own.contains(text)) || (missing && stderr.contains("Sorry, try again")) {
         return Some(RemoteError::SudoPasswordWrong { host, user });
+    }
+    if missing {
+        return Some(RemoteError::SudoPasswordMissing { host, user });
     }
     stderr.contains("you must have a tty").then_some(RemoteError::SudoWantsTerminal { host, user })
 }
@@ -289,6 +298,26 @@ mod tests {
             sudo_failure(&target(), 127, "bash: line 1: sudo: command not found"),
             Some(RemoteError::SudoRefused { .. })
         ));
+    }
+
+    #[test]
+    fn sudo_rs_messages_are_recognized() {
+        for prefix in ["sudo", "sudo-rs"] {
+            let sudo = |lines: &[&str]| {
+                let stderr: String = lines.iter().map(|line| format!("{prefix}: {line}\n")).collect();
+                sudo_failure(&target(), 1, &stderr)
+            };
+            let (retry, no_input) = ("Authentication failed, try again.", "Authentication required but not attempted");
+            for missing in ["interactive authentication is required", no_input] {
+                assert!(matches!(sudo(&[missing]), Some(RemoteError::SudoPasswordMissing { .. })), "{missing}");
+            }
+            for wrong in [[retry, no_input].as_slice(), &["Maximum 3 incorrect authentication attempts"]] {
+                assert!(matches!(sudo(wrong), Some(RemoteError::SudoPasswordWrong { .. })), "{wrong:?}");
+            }
+            let refused = sudo(&["I'm sorry ops. I'm afraid I can't do that"]);
+            assert!(matches!(refused, Some(RemoteError::SudoRefused { detail, .. }) if detail.contains("sorry ops")));
+        }
+        assert!(sudo_failure(&target(), 1, "systemctl: interactive authentication is required").is_none());
     }
 
     #[test]
