@@ -47,7 +47,7 @@ pub async fn holds(base: &str, version: Version, arch: Arch) -> bool {
 async fn sum_of(base: &str, version: Version, arch: Arch) -> Result<String, RemoteError> {
     let url = sums_url(base, version);
     let mut body = Vec::new();
-    let mut curl = start_curl(&url, "30", &[])?;
+    let mut curl = start_curl(curl_command(&url, "30"))?;
     let mut stdout = curl.stdout.take().ok_or_else(|| download(&url, "curl gave no output"))?;
     (&mut stdout).take(1 << 20).read_to_end(&mut body).await.map_err(RemoteError::local("cannot read from curl"))?;
     drop(stdout);
@@ -85,7 +85,7 @@ pub async fn fetch_release(
     }
     let url = archive_url(base, version, arch);
     let part = path.with_extension("part");
-    let found = receive(&url, &part, on_progress).await?;
+    let found = receive(&url, curl_command(&url, "900"), &part, on_progress).await?;
     if found != expected {
         let _ = fs::remove_file(&part).await;
         let advice = match trust {
@@ -103,13 +103,16 @@ pub async fn fetch_release(
 /// Downloads to `part`, synced, and returns the digest of what arrived.
 async fn receive(
     url: &str,
+    mut curl: process::Command,
     part: &Path,
     on_progress: &mut (dyn FnMut(Progress) + Send),
 ) -> Result<String, RemoteError> {
     let unwritable = || RemoteError::local(format!("cannot write {}", part.display()));
     let mut file = fs::File::create(part).await.map_err(unwritable())?;
     // The header block comes before the body on the same stream, so the length is known at once.
-    let mut curl = start_curl(url, "900", &["--include"])?;
+    // A proxy's response to CONNECT also has status 200, and must not be mistaken for the server's.
+    curl.args(["--include", "--suppress-connect-headers"]);
+    let mut curl = start_curl(curl)?;
     let mut stdout = curl.stdout.take().ok_or_else(|| download(url, "curl gave no output"))?;
     let mut head = Head::default();
     let (mut hash, mut done) = (Sha256::new(), 0u64);
@@ -158,7 +161,7 @@ impl Head {
             let block = String::from_utf8_lossy(&self.text).into_owned();
             self.text = rest;
             let status = block.split_whitespace().nth(1).and_then(|code| code.parse::<u16>().ok()).unwrap_or(0);
-            if (200..300).contains(&status) && !block.contains("Connection established") {
+            if (200..300).contains(&status) {
                 self.over = true;
                 self.length = block.lines().find_map(|line| {
                     let (name, value) = line.split_once(':')?;
@@ -171,20 +174,21 @@ impl Head {
     }
 }
 
-fn start_curl(url: &str, seconds: &str, more: &[&str]) -> Result<process::Child, RemoteError> {
-    process::Command::new("curl")
-        .args(["--fail", "--silent", "--show-error", "--location", "--proto", "=http,https"])
+fn curl_command(url: &str, seconds: &str) -> process::Command {
+    let mut curl = process::Command::new("curl");
+    curl.args(["--fail", "--silent", "--show-error", "--location", "--proto", "=http,https"])
         .args(["--proto-redir", "=http,https", "--connect-timeout", "10", "--speed-time", "30", "--speed-limit", "1"])
-        .args(["--max-time", seconds])
-        .args(more)
-        .args(["--", url])
+        .args(["--max-time", seconds, "--url", url])
         .env("LC_ALL", "C")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(RemoteError::local("cannot run curl (package curl)"))
+        .kill_on_drop(true);
+    curl
+}
+
+fn start_curl(mut curl: process::Command) -> Result<process::Child, RemoteError> {
+    curl.spawn().map_err(RemoteError::local("cannot run curl (package curl)"))
 }
 
 async fn finish_curl(url: &str, curl: process::Child) -> Result<(), RemoteError> {
@@ -233,13 +237,40 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const HEAD: &[u8] = b"HTTP/1.1 200 Connection established\r\n\r\nHTTP/1.1 302 Found\r\nContent-Length: 9\r\n\r\nHTTP/2 200 \r\ncontent-length: 5\r\n\r\n";
+    const HEAD: &[u8] = b"HTTP/1.1 302 Found\r\nContent-Length: 9\r\n\r\nHTTP/2 200 \r\ncontent-length: 5\r\n\r\n";
 
     #[test]
     fn curls_failures_have_words() {
         assert!(explain(22, "curl: (22) The requested URL returned error: 404").starts_with("not found"));
         assert!(explain(18, "").contains("cut off"));
         assert!(explain(60, "curl: (60) SSL").contains("certificate"));
+    }
+
+    #[tokio::test]
+    async fn the_connect_response_of_a_proxy_is_not_part_of_the_download() {
+        for reason in ["Connection established", "Connection Established", "OK"] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let proxy = format!("http://{}", listener.local_addr().expect("an address"));
+            let serve = async {
+                let (mut client, _) = listener.accept().await.expect("curl connects");
+                let tunnel = format!("HTTP/1.0 200 {reason}\r\nProxy-agent: test\r\n\r\n");
+                for response in [tunnel.as_str(), "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\narchive"] {
+                    let mut request = Vec::new();
+                    while !request.ends_with(b"\r\n\r\n") {
+                        request.push(client.read_u8().await.expect("a request"));
+                    }
+                    client.write_all(response.as_bytes()).await.expect("a response");
+                }
+            };
+            let dir = tempfile::tempdir().expect("a directory");
+            let (url, part) = (format!("{proxy}/etcd.tar.gz"), dir.path().join("part"));
+            let mut curl = curl_command(&url, "30");
+            curl.args(["--proxytunnel", "--proxy", &proxy, "--noproxy", ""]);
+            let mut ignore = |_| {};
+            let (digest, ()) = tokio::join!(receive(&url, curl, &part, &mut ignore), serve);
+            assert_eq!(digest.expect("downloaded"), hex::encode(Sha256::digest("archive")), "{reason}");
+            assert_eq!(std::fs::read_to_string(&part).expect("the file"), "archive");
+        }
     }
 
     proptest! {
