@@ -126,3 +126,12 @@ async fn what_the_manual_says_runs_the_console_on_a_host_of_its_own() {
     assert!(journal.contains("serving this certificate") && !journal.contains("panicked"), "{journal}");
     lab.exec(host, "systemctl stop quorate && ! systemctl is-active quorate").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_system_call_filter_allows_lowering_the_priority() {
+    let lab = Lab::lease(1).await;
+    let filter = include_str!("../../../quorate.service").lines().filter(|line| line.starts_with("SystemCall"));
+    let properties: String = filter.map(|line| format!(" --property='{line}'")).collect();
+    let run = format!("systemd-run --quiet --wait --pipe --uid=nobody{properties} nice -n 10 nice");
+    assert_eq!(lab.exec(&lab.hosts()[0], &run).await.trim(), "10");
+}
