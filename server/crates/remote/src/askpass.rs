@@ -47,9 +47,15 @@ impl Askpass {
         Ok(Self { directory: directory.to_owned(), _pipe: pipe })
     }
 
-    /// Lets `program` ask here instead of at a terminal.
-    pub fn to(&self, program: &mut process::Command) {
-        program.env("SSH_ASKPASS", self.directory.join("askpass")).env("SSH_ASKPASS_REQUIRE", "force");
+    /// A command for `program` that gets its password here.
+    ///
+    /// OpenSSH before 8.4 ignores `SSH_ASKPASS_REQUIRE`. It uses `SSH_ASKPASS` only if `DISPLAY` is set and there is no
+    /// controlling terminal. setsid replaces itself with the program, so the process ID stays the same.
+    pub fn command(&self, program: &str) -> process::Command {
+        let mut command = process::Command::new("setsid");
+        command.arg(program).env("SSH_ASKPASS", self.directory.join("askpass"));
+        command.env("SSH_ASKPASS_REQUIRE", "force").env("DISPLAY", "none");
+        command
     }
 
     /// Whether anybody asked.
@@ -62,6 +68,20 @@ impl Askpass {
 mod tests {
     use super::*;
     use std::process::Command;
+
+    #[tokio::test]
+    async fn the_passphrase_reaches_openssh_without_ssh_askpass_require() {
+        let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("a directory");
+        let key = dir.path().join("key");
+        let generate = ["-q", "-t", "ed25519", "-a", "1", "-N", "passphrase", "-f"];
+        assert!(Command::new("ssh-keygen").args(generate).arg(&key).status().expect("ssh-keygen").success());
+        let held = Askpass::offer(dir.path(), &SecretString::from("passphrase")).await.expect("offered");
+        // Without the variable, a current OpenSSH decides as versions before 8.4 do.
+        let mut decrypt = held.command("ssh-keygen");
+        decrypt.env_remove("SSH_ASKPASS_REQUIRE").args(["-y", "-f"]).arg(&key).stdin(std::process::Stdio::null());
+        let output = decrypt.output().await.expect("ssh-keygen");
+        assert!(output.stdout.starts_with(b"ssh-ed25519 "), "{output:?}");
+    }
 
     #[tokio::test]
     async fn a_password_is_given_once_and_lies_in_no_file() {

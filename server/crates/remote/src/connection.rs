@@ -172,8 +172,14 @@ impl Connection {
 /// ssh with `config` as its only configuration, which ends with the caller.
 pub(crate) fn ssh_command(config: &Path, log: &Path) -> process::Command {
     let mut ssh = process::Command::new("ssh");
+    ssh.env_remove("SSH_ASKPASS").env_remove("DISPLAY");
+    configure_ssh(ssh, config, log)
+}
+
+/// As [`ssh_command`], for an `ssh` that may ask for a password.
+pub(crate) fn configure_ssh(mut ssh: process::Command, config: &Path, log: &Path) -> process::Command {
     ssh.arg("-F").arg(config).arg("-E").arg(log);
-    ssh.env("LC_ALL", "C").env_remove("SSH_AUTH_SOCK").env_remove("SSH_ASKPASS").env_remove("DISPLAY");
+    ssh.env("LC_ALL", "C").env_remove("SSH_AUTH_SOCK");
     // It runs what passes a jump host by the user's shell, which a service has none of.
     ssh.env("SHELL", "/bin/sh");
     ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);

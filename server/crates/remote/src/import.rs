@@ -96,9 +96,8 @@ impl HostPool {
         let (socket, taker) = (directory.path().join("agent"), Taker::default());
         let _agent = Agent::serve(&socket, taker.clone())?;
         let answer = Askpass::offer(directory.path(), passphrase.unwrap_or(&SecretString::from(""))).await?;
-        let mut program = process::Command::new("ssh-add");
+        let mut program = answer.command("ssh-add");
         program.args(["-q", "-"]).env("SSH_AUTH_SOCK", &socket).env("LC_ALL", "C").kill_on_drop(true);
-        answer.to(&mut program);
         let said = feed(program, text).await?;
         let taken = taker.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         match taken {

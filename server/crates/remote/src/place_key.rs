@@ -7,7 +7,7 @@ use crate::{
     authorized_keys::{PLACE, key_of},
     classify,
     command::portable,
-    connection::{failure, ssh_command, write_private},
+    connection::{configure_ssh, failure, write_private},
     error::RemoteError,
     host::Host,
     ssh_config::{self, ALIAS, CONNECT_SECONDS},
@@ -37,9 +37,8 @@ impl Host {
         let begun = jump.as_ref().map_or(0, |jump| jump.0.log_length());
         let place = ["/bin/sh", "-c", PLACE, "quorate", public_line, &key_of(public_line)].map(str::to_owned);
         let line: Vec<String> = portable(place.to_vec()).iter().map(|arg| format!("'{arg}'")).collect();
-        let mut ssh = ssh_command(&at("config"), &at("log"));
+        let mut ssh = configure_ssh(answer.command("ssh"), &at("config"), &at("log"));
         ssh.args(["-S", "none", "-T", ALIAS]).arg(line.join(" ")).stdout(Stdio::piped()).stderr(Stdio::piped());
-        answer.to(&mut ssh);
         let Ok(output) = timeout(DEADLINE, ssh.output()).await else {
             let (host, what) = (self.name().to_owned(), "logging in with a password".to_owned());
             return Err(RemoteError::Deadline { host, what, after: DEADLINE });

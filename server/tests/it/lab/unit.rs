@@ -119,6 +119,14 @@ async fn what_the_manual_says_runs_the_console_on_a_host_of_its_own() {
     assert_eq!(key, "root 600\nroot 600\n");
     assert_eq!(lab.exec(host, owners).await, "");
 
+    // systemd before version 247 ignores LoadCredential. The manual then gives the key to the service user.
+    let old_systemd = "sed -i /^LoadCredential=/d /etc/systemd/system/quorate.service && systemctl daemon-reload";
+    let chown = "chown quorate /etc/quorate/master.key";
+    assert!(include_str!("../../../../docs/installation.md").contains(chown));
+    lab.exec(host, &format!("{old_systemd} && {chown} && systemctl stop quorate")).await;
+    lab.exec(host, &format!("{} && systemctl start quorate", cli("secrets rotate"))).await;
+    ready().await;
+
     // Killed, it comes back; stopped, it is gone.
     lab.exec(host, "systemctl kill --signal=KILL quorate").await;
     ready().await;
