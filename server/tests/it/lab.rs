@@ -13,6 +13,7 @@ mod crash;
 mod drills;
 mod foreign;
 mod forget;
+mod host_directory;
 mod host_tasks;
 mod install;
 mod journals;
@@ -105,7 +106,8 @@ async fn assert_host(lab: &Lab, host: &LabHost) {
     assert!(conf.contains("initial-cluster-state: 'existing'"), "{conf}");
     let unit = lab.exec(host, "systemctl is-active etcd; systemctl is-enabled etcd").await;
     assert_eq!(unit, "active\nenabled\n", "on {}", host.name);
-    let left =
-        lab.exec(host, "ls /var/lib/quorate/releases /var/lib/quorate/jobs 2>/dev/null | grep -v : || true").await;
+    let left = lab
+        .exec(host, "ls /var/lib/quorate-host/releases /var/lib/quorate-host/jobs 2>/dev/null | grep -v : || true")
+        .await;
     assert_eq!(left.trim(), "", "nothing of the archive or of jobs is left on {}", host.name);
 }

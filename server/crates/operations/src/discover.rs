@@ -5,6 +5,7 @@ mod process;
 
 pub(crate) use process::Process;
 
+use crate::steps::HOST_DIR;
 use process::{Raw, listeners};
 use quorate_domain::etcd_conf::DROP_IN_PATH;
 use quorate_remote::{Command, Host};
@@ -15,8 +16,10 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const CAP: usize = 64 << 10;
 
 /// Signs of others who look after etcd on a host: a path, and who makes it.
-const SIGNS: [(&str, &str); 7] = [
-    ("/var/lib/quorate", QUORATE),
+const SIGNS: [(&str, &str); 8] = [
+    (HOST_DIR, QUORATE),
+    // Version 0.1.0. The parent directory alone can be a console's own data directory.
+    ("/var/lib/quorate/undo", QUORATE),
     (DROP_IN_PATH, QUORATE),
     ("/etc/kubernetes/manifests/etcd.yaml", "kubeadm (a static pod)"),
     ("/etc/etcd.env", "Kubespray"),

@@ -58,7 +58,15 @@ pub fn begun(token: &str, step: &str) -> (Part, Condition) {
 }
 
 /// Where the console keeps what it brings to a host and what it replaced there.
-pub const HOST_DIR: &str = "/var/lib/quorate";
+/// It differs from the console's data directory, so that a console can run on one of its own hosts.
+pub const HOST_DIR: &str = "/var/lib/quorate-host";
+/// The same in version 0.1.0. Stored plans still name it, and it holds what their operations replaced.
+const LEGACY_HOST_DIR: &str = "/var/lib/quorate";
+
+/// Every place where an earlier operation can have left `path`, which is below [`HOST_DIR`].
+pub fn current_and_legacy(path: &str) -> [String; 2] {
+    [path.to_owned(), path.replacen(HOST_DIR, LEGACY_HOST_DIR, 1)]
+}
 
 /// Where replaced files of the operation with this token are kept until nobody wants them back.
 pub fn undo_dir(token: &str) -> String {
@@ -77,7 +85,7 @@ mod tests {
     #[test]
     fn a_step_that_never_began_leaves_no_note_and_has_nothing_to_undo() {
         let (part, never) = begun("tok", "write_files");
-        assert_eq!(never, Condition::absent("/var/lib/quorate/undo/tok/begun-write_files"));
+        assert_eq!(never, Condition::absent("/var/lib/quorate-host/undo/tok/begun-write_files"));
         let both = part.then(Part { actions: Vec::new(), undo: vec![Run::new(["undo"]).into()] });
         assert_eq!(both.undo.first(), Some(&Run::new(["undo"]).into()), "the note goes last");
         assert_eq!(both.undo.len(), 2);

@@ -1,5 +1,5 @@
 //! Detached jobs: long commands that go on when the console or the connection dies. Invariants: a job is a transient
-//! unit with a directory under /var/lib/quorate/jobs; the directory is made before the unit is started and the result
+//! unit with a directory under /var/lib/quorate-host/jobs; the directory is made before the unit is started and the result
 //! is renamed into it, so directory, unit name and result together decide, and a job is never started twice. What to
 //! do about a lost job is decided by `observe` of its step in `operations`.
 
@@ -53,16 +53,28 @@ pub enum JobState {
     Lost,
 }
 
+/// A script about the job `$1`, with `$base` and `$dir` set. A job that version 0.1.0 started stays in that version's directory.
+macro_rules! job_script {
+    ($script:literal) => {
+        concat!(
+            "base=/var/lib/quorate/jobs\n",
+            "[ -d \"$base/$1\" ] || base=/var/lib/quorate-host/jobs\n",
+            "dir=$base/$1\n",
+            $script
+        )
+    };
+}
+
 /// $1 unit, $2 seconds, then the command. The unit's own command line holds no argument of the job: systemd would
 /// expand `$` in them.
-const START: &str = r#"set -eu
+const START: &str = job_script!(
+    r#"set -eu
 umask 077
-base=/var/lib/quorate/jobs unit=$1 limit=$2
+unit=$1 limit=$2
 shift 2
 mkdir -p -- "$base"
 exec 9>"$base/.lock"
 flock 9
-dir=$base/$unit
 if [ -e "$dir" ]; then echo already; exit 0; fi
 trap '[ -n "${kept-}" ] || rm -rf -- "$dir"' EXIT
 mkdir -- "$dir"
@@ -79,12 +91,12 @@ sync -- "$dir/args"
 systemd-run --unit="$unit" --collect --quiet --no-block -- /bin/sh "$dir/run" "$dir" "$limit" 9>&-
 kept=1
 echo started
-"#;
+"#
+);
 
 /// $1 unit. First line: the state; then the end of the output.
-const STATE: &str = r#"base=/var/lib/quorate/jobs
-dir=$base/$1
-[ -d "$base" ] || { echo absent; exit 0; }
+const STATE: &str = job_script!(
+    r#"[ -d "$base" ] || { echo absent; exit 0; }
 exec 9>"$base/.lock"
 flock -s 9
 [ -d "$dir" ] || { echo absent; exit 0; }
@@ -98,10 +110,12 @@ read -r rc <"$dir/rc"
 echo "exited $rc"
 tail -c 65536 -- "$dir/out" 2>/dev/null
 exit 0
-"#;
+"#
+);
 
 /// $1 unit, $2 bytes seen. Copies the output as it grows; the last line of stderr is the state.
-const FOLLOW: &str = r#"dir=/var/lib/quorate/jobs/$1 seen=$2 n=0
+const FOLLOW: &str = job_script!(
+    r#"seen=$2 n=0
 [ -d "$dir" ] || { echo absent >&2; exit 0; }
 while :; do
   end=
@@ -125,11 +139,12 @@ while :; do
   n=$((n + 1))
   if [ $n -lt 40 ]; then sleep 0.02; else sleep 0.1; fi
 done
-"#;
+"#
+);
 
 /// $1 unit
-const CLEAR: &str = r#"base=/var/lib/quorate/jobs
-[ -d "$base" ] || exit 0
+const CLEAR: &str = job_script!(
+    r#"[ -d "$base" ] || exit 0
 exec 9>"$base/.lock"
 flock 9
 n=0
@@ -144,7 +159,8 @@ while :; do
   sleep 0.05
 done
 rm -rf -- "$base/$1"
-"#;
+"#
+);
 const RUNS: i32 = 45;
 
 /// How long a host may be out of reach before waiting for its job is given up.
@@ -238,7 +254,7 @@ impl Host {
         if output.status == RUNS {
             return Err(RemoteError::JobRuns { host: self.name().to_owned(), unit: unit.to_owned() });
         }
-        self.expect_success(output, "rm", "/var/lib/quorate/jobs").map(|_| ())
+        self.expect_success(output, "rm", "/var/lib/quorate-host/jobs").map(|_| ())
     }
 
     pub(crate) fn garbled(&self, what: &str, detail: &str) -> RemoteError {

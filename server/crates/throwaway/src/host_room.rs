@@ -49,7 +49,9 @@ rm -rf -- "$@"
 rmdir -- "${1%/*}" 2>/dev/null || :
 "#;
 
-const BELOW: &str = "/var/lib/quorate/drills";
+const BELOW: &str = "/var/lib/quorate-host/drills";
+/// Where version 0.1.0 ran drills. An interrupted drill can have left its files there.
+const LEGACY_BELOW: &str = "/var/lib/quorate/drills";
 const QUICK: Duration = Duration::from_secs(30);
 /// Stopping a unit that does not want to, and removing gigabytes.
 const CLEARING: Duration = Duration::from_secs(180);
@@ -110,7 +112,8 @@ impl HostRoom {
     pub async fn clear(&self) -> Result<(), ThrowawayError> {
         self.host.close_tunnel_to_socket(&self.socket()).await;
         let unit = format!("{}.service", self.unit());
-        let clear = Command::script(CLEAR, &[&unit, &self.path(), &self.drop(), &self.sockets()]);
+        let legacy = format!("{LEGACY_BELOW}/{}", self.name);
+        let clear = Command::script(CLEAR, &[&unit, &self.path(), &legacy, &self.drop(), &self.sockets()]);
         self.host.run_ok(clear.root().deadline(CLEARING)).await?;
         Ok(())
     }
@@ -192,7 +195,10 @@ mod tests {
         assert_eq!(of(said("x86_64", enough, enough, "systemd")), Ok(Arch::Amd64));
         assert_eq!(of(said("aarch64", enough, enough, "systemd")), Ok(Arch::Arm64));
         let full = of(said("x86_64", enough - 4096, enough, "systemd")).expect_err("too little");
-        assert!(full.contains("on lab1") && full.contains("538 MiB are needed in /var/lib/quorate/drills"), "{full}");
+        assert!(
+            full.contains("on lab1") && full.contains("538 MiB are needed in /var/lib/quorate-host/drills"),
+            "{full}"
+        );
         assert!(of(said("x86_64", enough, database, "systemd")).is_err_and(|error| error.contains("/var/tmp")));
         assert!(of(said("riscv64", enough, enough, "systemd")).is_err_and(|error| error.contains("riscv64")));
         assert!(of(said("x86_64", enough, enough, "none")).is_err_and(|error| error.contains("systemd")));

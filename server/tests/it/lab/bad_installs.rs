@@ -151,13 +151,16 @@ async fn a_disk_that_fills_up_leaves_a_choice_and_retry_finishes() {
     let host = &site.lab.hosts()[0];
     // Room enough for the check of /usr/bin, none where the archive is put.
     site.lab
-        .exec(host, "mkdir -p /var/lib/quorate/releases && mount -t tmpfs -o size=1m none /var/lib/quorate/releases")
+        .exec(
+            host,
+            "mkdir -p /var/lib/quorate-host/releases && mount -t tmpfs -o size=1m none /var/lib/quorate-host/releases",
+        )
         .await;
     let operation = site.app.start_operation("install_cluster", site.install_params("demo")).await;
     let stuck = site.app.rest(&operation, PATIENCE).await;
     assert_eq!(stuck["summary"]["state"], "stuck", "{}", stuck["summary"]);
     assert!(text(&stuck["summary"]["reason"]).contains(&host.name), "{}", stuck["summary"]["reason"]);
-    site.lab.exec(host, "umount /var/lib/quorate/releases").await;
+    site.lab.exec(host, "umount /var/lib/quorate-host/releases").await;
     site.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
     site.app.done(&operation, PATIENCE).await;
     site.assert_installed().await;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 /// tar waits for a file: a drill rests in the middle, after its bytes have come.
 const HELD: &str = "while [ ! -e /var/tmp/go-on ]; do sleep 0.05; done\nexec /usr/bin/tar \"$@\"";
 /// All that a drill ever has on a host.
-const ALL: &str = "ls -d /var/lib/quorate/drills /var/tmp/quorate-* /run/quorate-drill-* 2>/dev/null; \
+const ALL: &str = "ls -d /var/lib/quorate-host/drills /var/tmp/quorate-* /run/quorate-drill-* 2>/dev/null; \
                    systemctl list-units --all --plain --no-legend 'quorate-drill-*'; true";
 
 /// A member on the first host, a second one that is bare, and a snapshot that was gone through.
@@ -85,7 +85,7 @@ impl Stage {
         self.cluster.site.lab.fake_program(self.host(index), "tar", HELD).await;
         let id = self.begin(index).await;
         // The directory that tar fills is made right before.
-        let there = format!("test -d /var/lib/quorate/drills/{id}/bin && echo there || true");
+        let there = format!("test -d /var/lib/quorate-host/drills/{id}/bin && echo there || true");
         until(PATIENCE, "the drill rests in the middle", async || self.exec(index, &there).await == "there\n").await;
         id
     }
@@ -112,7 +112,7 @@ async fn a_drill_beside_a_member_and_on_a_bare_host_finds_what_there_was_and_lea
 
     // In the middle of one: who may see what, and what it may take.
     let id = stage.held(1).await;
-    let room = format!("/var/lib/quorate/drills/{id}");
+    let room = format!("/var/lib/quorate-host/drills/{id}");
     let modes = stage.exec(1, &format!("stat -c '%U %a' {room} {room}/snapshot.db {room}/etcd.tar.gz")).await;
     assert_eq!(modes, "root 700\nroot 600\nroot 600\n");
     let unit = format!("quorate-drill-{id}.service");
@@ -133,7 +133,8 @@ async fn a_drill_beside_a_member_and_on_a_bare_host_finds_what_there_was_and_lea
     assert_eq!(health["drill_problem"], "", "one that was cancelled says nothing");
 
     // A host that cannot take it is told where it was chosen.
-    let small = "mkdir -p /var/lib/quorate/drills && mount -t tmpfs -o size=64m small /var/lib/quorate/drills";
+    let small =
+        "mkdir -p /var/lib/quorate-host/drills && mount -t tmpfs -o size=64m small /var/lib/quorate-host/drills";
     stage.exec(1, small).await;
     let (status, refused) = stage.ask(1).await;
     assert_eq!(

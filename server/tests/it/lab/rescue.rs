@@ -124,7 +124,8 @@ impl Cluster {
         let lab = &self.site.lab;
         let first = &lab.hosts()[0];
         assert_eq!(lab.exec(first, "etcdctl get app/3 --print-value-only").await, "value-3\n");
-        let left = "ls -A /etc/systemd/system/etcd.service.d /var/lib/etcd; ls /var/lib/quorate/jobs 2>/dev/null; true";
+        let left =
+            "ls -A /etc/systemd/system/etcd.service.d /var/lib/etcd; ls /var/lib/quorate-host/jobs 2>/dev/null; true";
         let left = lab.exec(first, left).await;
         for gone in ["hold", ".restore", ".rescue", "quorate-o"] {
             assert!(!left.contains(gone), "{gone} in {left}");

@@ -52,8 +52,7 @@ impl Cluster {
         for host in lab.hosts() {
             let conf = lab.exec(host, "cat /etc/etcd/etcd.conf").await;
             assert!(conf.contains("initial-cluster-state: 'existing'") && !conf.contains("127.0.0.1"), "{conf}");
-            let left =
-                "ls -A /etc/systemd/system/etcd.service.d /var/lib/etcd; ls /var/lib/quorate/jobs 2>/dev/null; true";
+            let left = "ls -A /etc/systemd/system/etcd.service.d /var/lib/etcd; ls /var/lib/quorate-host/jobs 2>/dev/null; true";
             let left = lab.exec(host, left).await;
             assert!(!left.contains("hold") && !left.contains(".restore") && !left.contains("quorate-o"), "{left}");
         }

@@ -98,7 +98,7 @@ async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
         ("journal of the host".to_owned(), lab.exec(host, "journalctl --no-pager").await),
         (
             "what the console left on the host".to_owned(),
-            lab.exec(host, "grep -r . /var/lib/quorate /etc/etcd 2>/dev/null || true").await,
+            lab.exec(host, "grep -r . /var/lib/quorate-host /etc/etcd 2>/dev/null || true").await,
         ),
     ];
     files(&dir.path().join("data"), &mut places);

@@ -15,7 +15,7 @@ use crate::{
     membership,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::{Part, files, hold, restore, restore::Begin, restored_note, service},
+    steps::{Part, current_and_legacy, files, hold, restore, restore::Begin, restored_note, service},
 };
 use async_trait::async_trait;
 use futures::future::join_all;
@@ -86,7 +86,8 @@ async fn kept(planner: &Planner, site: &Site, restored: &str) -> Kept {
     let named = &site.member.layout.conf;
     let real = site.found.as_ref().map_or(named, |found| &found.conf_path);
     let conf = membership::kept_conf(&host, (real, named), restored).await.ok().flatten();
-    let revision = read(restored_note(restored)).await;
+    let notes = join_all(current_and_legacy(&restored_note(restored)).map(&read)).await;
+    let revision = notes.into_iter().flatten().next();
     Kept { conf, revision: revision.and_then(|text| text.trim().parse().ok()) }
 }
 

@@ -1,7 +1,7 @@
 //! Reading an etcd.conf as it lies on a host. Invariant: what is told of it is the file's own, also where etcd is started with a link.
 
 use crate::steps::{
-    accounts,
+    accounts, current_and_legacy,
     files::{Ownership, kept_path},
 };
 use quorate_remote::{Command, Host};
@@ -43,8 +43,8 @@ pub(crate) async fn conf_of(host: &Host, path: &str) -> Result<Option<FoundConf>
 /// What the operation with `token` kept of the configuration that lies at `real` and is started as `named`: under the file's path, or under
 /// that of the link to it, as releases did before links were followed.
 pub(crate) async fn kept_conf(host: &Host, (real, named): (&str, &str), token: &str) -> Result<Option<String>, String> {
-    for path in [real, named] {
-        if let Some(kept) = conf_of(host, &kept_path(path, token)).await? {
+    for path in [real, named].map(|path| current_and_legacy(&kept_path(path, token))).as_flattened() {
+        if let Some(kept) = conf_of(host, path).await? {
             return Ok(Some(kept.text));
         }
     }

@@ -4,7 +4,7 @@
 use super::reach;
 use crate::{
     context::Planner,
-    steps::{files::Ownership, undo_dir},
+    steps::{current_and_legacy, files::Ownership, undo_dir},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -95,10 +95,10 @@ async fn try_look_at(planner: &Planner, params: &InstallParams, host: &HostSumma
     }
     let conf_dir = etcd_conf::CONF_PATH.rsplit_once('/').map_or("/etc/etcd", |(dir, _)| dir);
     let drop_in_dir = etcd_conf::DROP_IN_PATH.rsplit_once('/').map_or("/", |(dir, _)| dir);
-    let used = undo_dir(&params.token);
+    let used = current_and_legacy(&undo_dir(&params.token));
     let mut places = vec![conf_dir, drop_in_dir, params.data_dir.as_str(), USUAL_DATA_DIR];
     // A token that is still to be generated is nobody's.
-    places.extend(Some(used.as_str()).filter(|_| !params.token.is_empty()));
+    places.extend(used.iter().map(String::as_str).filter(|_| !params.token.is_empty()));
     let stat = ["stat", "--dereference", "--format", "%n|%U|%G|%a|%u|%g", "--"].into_iter().chain(places);
     let stat = Command::new(stat).root().deadline(Duration::from_secs(10));
     let stat = connection.run(stat).await.map_err(|e| e.to_string())?;
@@ -131,7 +131,7 @@ impl Survey {
     pub(crate) fn checks(&self, params: &InstallParams, hosts: &[HostSummary]) -> Vec<Check> {
         let mut checks = Vec::new();
         for ((seen, host), member) in self.hosts.iter().zip(hosts).zip(&params.members) {
-            if seen.ownership.contains_key(&undo_dir(&params.token)) {
+            if current_and_legacy(&undo_dir(&params.token)).iter().any(|dir| seen.ownership.contains_key(dir)) {
                 checks.push(Check {
                     name: "token_used".into(),
                     subject: host.name.clone(),

@@ -121,3 +121,22 @@ async fn a_job_that_vanished_is_lost_and_not_started_again() {
     host.clear_job(&rebooted.unit).await.expect("clear");
     assert_eq!(host.job(&rebooted.unit).await.expect("job"), JobState::Absent);
 }
+
+#[tokio::test]
+async fn a_job_of_the_first_release_is_found_and_new_jobs_avoid_the_data_directory_of_a_console() {
+    let stage = Stage::new(1).await;
+    let (host, leased) = (stage.host(0, "ops").await, stage.leased(0));
+    let new = job("new", &["true"]);
+    host.start_job(&new).await.expect("start");
+    assert_eq!(wait(&host, &new.unit).await.0, 0);
+    assert_eq!(stage.lab.exec(leased, "ls -d /var/lib/quorate*").await.trim(), "/var/lib/quorate-host");
+
+    let old = job("old", &["false"]);
+    let dir = format!("/var/lib/quorate/jobs/{}", old.unit);
+    stage.lab.exec(leased, &format!("mkdir -p {dir} && echo 003 >{dir}/rc && echo done >{dir}/out")).await;
+    assert_eq!(host.start_job(&old).await.expect("start"), StartedJob::Already);
+    assert!(matches!(host.job(&old.unit).await.expect("job"), JobState::Exited(end) if end.rc == 3));
+    assert_eq!(wait(&host, &old.unit).await, (3, "done\n".to_owned()));
+    host.clear_job(&old.unit).await.expect("clear");
+    assert_eq!(stage.lab.exec(leased, "ls /var/lib/quorate/jobs").await, "");
+}
