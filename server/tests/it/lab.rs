@@ -10,6 +10,7 @@ mod brought;
 mod claims;
 mod cluster;
 mod crash;
+mod downloads;
 mod drills;
 mod foreign;
 mod forget;

@@ -7,6 +7,7 @@ use crate::{
     command::{Command, limit},
     error::RemoteError,
     host::{Host, Sink},
+    proxy,
 };
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -20,6 +21,8 @@ pub struct JobSpec {
     pub argv: Vec<String>,
     /// Ended after this long, with status 124.
     pub deadline: Duration,
+    /// Whether it gets the login's proxy variables. Neither sudo nor systemd passes them on.
+    pub use_proxy: bool,
 }
 
 /// What `start_job` found.
@@ -65,13 +68,14 @@ macro_rules! job_script {
     };
 }
 
-/// $1 unit, $2 seconds, then the command. The unit's own command line holds no argument of the job: systemd would
+/// $1 unit, $2 seconds, $3 `true` if the input sets variables, then the command.
+/// The unit's own command line holds no argument of the job: systemd would
 /// expand `$` in them.
 const START: &str = job_script!(
     r#"set -eu
 umask 077
-unit=$1 limit=$2
-shift 2
+unit=$1 limit=$2 variables=$3
+shift 3
 mkdir -p -- "$base"
 exec 9>"$base/.lock"
 flock 9
@@ -79,11 +83,13 @@ if [ -e "$dir" ]; then echo already; exit 0; fi
 trap '[ -n "${kept-}" ] || rm -rf -- "$dir"' EXIT
 mkdir -- "$dir"
 printf '%s\0' "$@" >"$dir/args"
+[ "$variables" = false ] || cat >"$dir/env"
 # Made now and written over in place later: a disk that the job fills up must not cost its result.
 echo 255 >"$dir/rc.tmp"
 cat >"$dir/run" <<'END'
 exec >"$1/out" 2>&1 </dev/null
 cd /
+[ ! -e "$1/env" ] || { . "$1/env"; rm -f -- "$1/env"; }
 xargs -0 -x -a "$1/args" -- /bin/sh -c '"$@"; printf "%03d\n" $? 1<>"$0/rc.tmp"' "$1" timeout -k 10 "$2"
 sync -- "$1/rc.tmp" && mv -- "$1/rc.tmp" "$1/rc"
 END
@@ -176,9 +182,14 @@ impl Host {
     pub async fn start_job(&self, job: &JobSpec) -> Result<StartedJob, RemoteError> {
         check_unit(&job.unit)?;
         let limit = limit(job.deadline);
-        let mut args = vec![job.unit.as_str(), &limit];
+        let mut exports = String::new();
+        if job.use_proxy {
+            exports = proxy::exports(&self.run_ok(Command::new(["env", "-0"])).await?.text());
+        }
+        let mut args = vec![job.unit.as_str(), &limit, if exports.is_empty() { "false" } else { "true" }];
         args.extend(job.argv.iter().map(String::as_str));
-        let output = self.run_ok(Command::script(START, &args).root()).await?;
+        let start = Command::script(START, &args).root();
+        let output = self.run_ok(if exports.is_empty() { start } else { start.stdin(exports) }).await?;
         match output.text().trim() {
             "started" => Ok(StartedJob::Started),
             "already" => Ok(StartedJob::Already),

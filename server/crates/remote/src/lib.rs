@@ -27,6 +27,7 @@ pub mod packages;
 mod place_key;
 mod pool;
 pub mod ports;
+pub mod proxy;
 pub mod releases;
 mod root_shell;
 pub mod scan;

@@ -7,11 +7,21 @@ use crate::{
     error::OperationError,
     shell,
 };
-use quorate_remote::{JobSpec, JobState, RemoteError};
+use quorate_remote::{Host, JobSpec, JobState, RemoteError, proxy};
 use std::time::Duration;
 
 /// How long after its deadline a job has ended for sure: it is asked to, and killed ten seconds later.
 const ENDS_WITHIN: Duration = Duration::from_secs(15);
+
+/// Whether the job downloads something. Other jobs get no proxy, because etcd's tools would send their requests through it.
+fn downloads(run: &Run) -> bool {
+    run.argv.iter().any(|word| ["curl", "apt-get", "dnf"].contains(&word.as_str()))
+}
+
+/// The job's output without the sudo password and proxy passwords.
+fn redact(host: &Host, run: &Run, output: String) -> String {
+    host.redact(if downloads(run) { proxy::redact(&output) } else { output })
+}
 
 impl Executor {
     /// Begins a job, or finds the one that an earlier call began, and waits for its end.
@@ -31,18 +41,18 @@ impl Executor {
             state = JobState::Absent;
         }
         if matches!(state, JobState::Absent) {
-            let spec = JobSpec { unit: unit.clone(), argv: run.argv.clone(), deadline };
+            let spec = JobSpec { unit: unit.clone(), argv: run.argv.clone(), deadline, use_proxy: downloads(run) };
             host.start_job(&spec).await.map_err(wrap)?;
         }
         let mut printed = printed::Printed::default();
-        let say = |line: String| self.say(place, host.redact(line));
+        let say = |line: String| self.say(place, redact(&host, run, line));
         if !matches!(state, JobState::Exited(_)) {
             let mut hear = |bytes: &[u8]| printed.hear(bytes, say);
             state = host.wait_job(&unit, deadline + Duration::from_secs(5), &mut hear).await.map_err(wrap)?;
         }
         let JobState::Exited(end) = state else { return Err(OperationError::JobLost { host: name }) };
         printed.hear(&end.output, say);
-        let printed = host.redact(printed.end(say));
+        let printed = redact(&host, run, printed.end(say));
         host.clear_job(&unit).await.map_err(wrap)?;
         accept(run, shown, end.rc, &printed)
     }
@@ -80,7 +90,7 @@ impl Executor {
                     format!("waiting: this step's `{shown}` still runs, and is taken back once it has ended"),
                 );
                 let mut printed = printed::Printed::default();
-                let say = |line: String| self.say(place, host.redact(line));
+                let say = |line: String| self.say(place, redact(&host, run, line));
                 let mut hear = |bytes: &[u8]| printed.hear(bytes, say);
                 let deadline = seconds(run.deadline_seconds) + ENDS_WITHIN;
                 state = host.wait_job(&unit, deadline, &mut hear).await.map_err(wrap)?;

@@ -3,13 +3,14 @@
 
 use super::survey::Survey;
 use crate::steps::binaries::Release;
+use futures::future::join_all;
 use quorate_domain::{
     install::{BinarySource, InstallParams},
     packages::PackageManager,
     plan::{Check, Verdict},
     version::Arch,
 };
-use quorate_remote::{Command, releases, releases::DigestTrust};
+use quorate_remote::{Command, Host, proxy, releases, releases::DigestTrust};
 use std::time::Duration;
 
 /// What was found out about the release.
@@ -44,12 +45,14 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
     if !params.source.brings_archive() {
         return resolved;
     }
+    // A shipped digest says nothing about whether the hosts can download the archive, so every host is probed.
+    let probes = if params.source == BinarySource::Push { Vec::new() } else { probe_hosts(params, survey).await };
     let mut archs: Vec<Arch> = survey.hosts.iter().filter_map(|s| s.facts.as_ref().ok()?.arch).collect();
     archs.sort_by_key(|a| a.release_name());
     archs.dedup();
     for arch in archs {
         let archive = format!("{}.tar.gz", params.version.archive_stem(arch));
-        match digest(params, survey, arch, &archive).await {
+        match digest(params, &probes, arch, &archive).await {
             Ok((sha256, trust)) => {
                 if trust == DigestTrust::Mirror {
                     resolved.warnings.push(trusts(params));
@@ -61,6 +64,10 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
             }
             Err(why) => resolved.checks.push(offered(Verdict::Fail, why)),
         }
+    }
+    // Without a digest, the failed check above already reports the cause.
+    if !resolved.releases.is_empty() {
+        resolved.checks.extend(probes.iter().filter_map(Probe::failure));
     }
     resolved.warnings.dedup();
     resolved
@@ -101,7 +108,7 @@ fn offered(verdict: Verdict, answer: String) -> Check {
 /// The archive's digest: shipped for upstream's listed versions, else read by whoever will download.
 async fn digest(
     params: &InstallParams,
-    survey: &Survey,
+    probes: &[Probe],
     arch: Arch,
     archive: &str,
 ) -> Result<(String, DigestTrust), String> {
@@ -112,8 +119,9 @@ async fn digest(
     if params.source == BinarySource::Push {
         return releases::fetch_digest(base, version, arch).await.map_err(|e| e.to_string());
     }
-    let text = sums_from_host(params, survey).await?;
-    let found = releases::parse_sums(&text).into_iter().find(|(name, _)| name == archive);
+    let probe = probes.iter().find(|probe| probe.sums.is_ok()).or(probes.first());
+    let text = probe.ok_or("no host answers, so none could look")?.sums.as_ref().map_err(String::clone)?;
+    let found = releases::parse_sums(text).into_iter().find(|(name, _)| name == archive);
     found
         .map(|(_, sha256)| (sha256, DigestTrust::Mirror))
         .ok_or_else(|| format!("the SHA256SUMS of {base} do not name {archive}"))
@@ -123,27 +131,53 @@ fn release(params: &InstallParams, arch: Arch, sha256: &str) -> Release {
     Release { version: params.version, arch, sha256: sha256.to_owned(), base_url: params.download_url.clone() }
 }
 
-/// The text of SHA256SUMS as the first host that answers reads it.
-async fn sums_from_host(params: &InstallParams, survey: &Survey) -> Result<String, String> {
-    let url = releases::sums_url(&params.download_url, params.version);
-    let host = survey.hosts.iter().find_map(|s| s.connection.clone()).ok_or("no host answers, so none could look")?;
+/// One host's attempt to download SHA256SUMS, with the proxy variables that the archive's download will use.
+struct Probe {
+    host: String,
+    /// False if the host already has this version.
+    needs_archive: bool,
+    sums: Result<String, String>,
+}
+
+impl Probe {
+    fn failure(&self) -> Option<Check> {
+        let cause = self.sums.as_ref().err().filter(|_| self.needs_archive)?;
+        let advice =
+            "Choose the source push, use a mirror that the host can reach, or set https_proxy in its /etc/environment";
+        Some(Check::new("download", &self.host, Verdict::Fail, format!("cannot download etcd: {cause}"), advice))
+    }
+}
+
+async fn probe_hosts(params: &InstallParams, survey: &Survey) -> Vec<Probe> {
+    let url = &releases::sums_url(&params.download_url, params.version);
+    let reachable = survey.hosts.iter().filter_map(|seen| Some((seen.connection.as_ref()?, seen.facts.as_ref().ok()?)));
+    let probes = reachable.map(|(host, facts)| async move {
+        let needs_archive = facts.etcd.binary_version != Some(params.version);
+        Probe { host: host.name().to_owned(), needs_archive, sums: download_sums(host, url).await }
+    });
+    join_all(probes).await
+}
+
+async fn download_sums(host: &Host, url: &str) -> Result<String, String> {
     let curl = Command::new([
         "curl",
         "--fail",
         "--silent",
         "--show-error",
         "--location",
+        "--connect-timeout",
+        "10",
         "--max-time",
         "20",
         "--max-filesize",
         "1000000",
-        &url,
+        url,
     ])
     .deadline(Duration::from_secs(25));
     let output = host.run(curl).await.map_err(|e| e.to_string())?;
     match output.status {
         0 => Ok(output.text().into_owned()),
         22 => Err(format!("{url} is not there (the server answered with an error)")),
-        _ => Err(format!("{url}: {}", output.error_text().trim())),
+        _ => Err(format!("{url}: {}", proxy::redact(output.error_text().trim()))),
     }
 }

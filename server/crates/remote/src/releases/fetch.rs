@@ -3,7 +3,7 @@
 //! after its digest was checked and it was synced.
 
 use super::{DigestTrust, Progress, archive_url, expected_digest, parse_sums, sums_url};
-use crate::error::RemoteError;
+use crate::{error::RemoteError, proxy};
 use quorate_domain::version::{Arch, Version};
 use sha2::{Digest, Sha256};
 use std::{
@@ -196,7 +196,7 @@ async fn finish_curl(url: &str, curl: process::Child) -> Result<(), RemoteError>
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    let said = proxy::redact(String::from_utf8_lossy(&output.stderr).trim());
     Err(download(url, &explain(output.status.code().unwrap_or(-1), &said)))
 }
 

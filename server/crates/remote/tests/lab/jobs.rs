@@ -8,7 +8,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn job(unit: &str, argv: &[&str]) -> JobSpec {
     let argv = argv.iter().map(|arg| (*arg).to_owned()).collect();
-    JobSpec { unit: format!("quorate-test-{unit}"), argv, deadline: 60 * SECOND }
+    JobSpec { unit: format!("quorate-test-{unit}"), argv, deadline: 60 * SECOND, use_proxy: false }
 }
 
 async fn wait(host: &Arc<Host>, unit: &str) -> (i32, String) {
@@ -139,4 +139,22 @@ async fn a_job_of_the_first_release_is_found_and_new_jobs_avoid_the_data_directo
     assert_eq!(wait(&host, &old.unit).await, (3, "done\n".to_owned()));
     host.clear_job(&old.unit).await.expect("clear");
     assert_eq!(stage.lab.exec(leased, "ls /var/lib/quorate/jobs").await, "");
+}
+
+#[tokio::test]
+async fn a_download_job_gets_the_proxy_variables_of_the_login_and_leaves_no_password_behind() {
+    let stage = Stage::new(1).await;
+    let (leased, proxy) = (stage.leased(0), "http://u:proxy-password@127.0.0.1:9");
+    stage.lab.exec(leased, &format!("echo https_proxy={proxy} >>/etc/environment")).await;
+    for user in ["root", "ops", "opspw"] {
+        let host = stage.host(0, user).await;
+        for (use_proxy, expected) in [(true, proxy), (false, "")] {
+            let name = format!("proxy-{user}-{use_proxy}");
+            let spec = JobSpec { use_proxy, ..job(&name, &["sh", "-c", "printf %s \"$https_proxy\""]) };
+            host.start_job(&spec).await.expect("start");
+            assert_eq!(wait(&host, &spec.unit).await, (0, expected.to_owned()), "{name}");
+        }
+    }
+    let traces = "grep -r --exclude=out proxy-password /var/lib/quorate-host; journalctl | grep proxy-password; true";
+    assert_eq!(stage.lab.exec(leased, traces).await, "");
 }
