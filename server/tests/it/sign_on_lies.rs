@@ -420,3 +420,26 @@ async fn answers_to_nothing_do_not_fill_the_trail() {
     assert_eq!(audit.iter().filter(|row| row.contains("not begun here")).count(), 100);
     assert_eq!(scene.log_in(|_| {}).await, Ok(()), "and whoever comes from there comes in");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_claim_formats_of_auth0_cognito_and_zitadel_are_accepted() {
+    let scene = Scene::new().await;
+    let auth0 = scene.log_in(|claims| claims["updated_at"] = json!("2024-05-06T07:08:09.123Z"));
+    assert_eq!(auth0.await, Ok(()));
+
+    scene.liar.set(|lies| lies.user_info = json!({"sub": "s-1", "email_verified": "true", "groups": ["people"]}));
+    let cognito = scene.log_in(|claims| _ = claims.as_object_mut().expect("object").remove("groups"));
+    assert_eq!(cognito.await, Ok(()));
+    assert_eq!(scene.app.user("anna").await.role, Role::Viewer);
+
+    let zitadel = |party: &'static str| {
+        scene.log_in(move |claims| {
+            claims["aud"] = json!(["project-id", CLIENT_ID, "other-client"]);
+            claims["azp"] = json!(party);
+            claims["groups"] = json!({"dba": {"organization-id": "example.net"}});
+        })
+    };
+    assert!(zitadel("other-client").await.expect_err("another client's token").contains("(azp)"));
+    assert_eq!(zitadel(CLIENT_ID).await, Ok(()));
+    assert_eq!(scene.app.user("anna").await.role, Role::Admin);
+}

@@ -204,6 +204,8 @@ impl Provider {
             .client
             .id_token_verifier()
             .set_allowed_algs(ALGORITHMS)
+            // `Proved::read` accepts other audiences only in a token that was issued to this client.
+            .set_other_audience_verifier_fn(|_| true)
             .set_time_fn(move || late)
             .set_issue_time_verifier_fn(move |at| match at > early {
                 true => Err("it is from the future".to_owned()),

@@ -48,6 +48,10 @@ impl Proved {
         if claims.authorized_party().is_some_and(|party| party.as_str() != settings.client_id) {
             return Err(Refusal::token("it was given to another client (azp)"));
         }
+        let shared = claims.audiences().iter().any(|audience| audience.as_str() != settings.client_id);
+        if shared && claims.authorized_party().is_none() {
+            return Err(Refusal::token("the ID token has several audiences (aud) but no authorized party"));
+        }
         let all = serde_json::to_value(claims).unwrap_or_default();
         let early = all.get("nbf").and_then(Value::as_i64).is_some_and(|from| from > (now.0 + LEEWAY_MILLIS) / 1000);
         if early {
@@ -77,6 +81,10 @@ fn groups(claims: &Value, name: &str) -> Option<Vec<String>> {
     match find(claims, name)? {
         Value::String(one) => Some(vec![one.clone()]),
         Value::Array(all) => Some(all.iter().filter_map(Value::as_str).take(GROUPS_MAX).map(str::to_owned).collect()),
+        // Zitadel maps each role to the organizations that granted it.
+        Value::Object(all) if !all.is_empty() && all.values().all(Value::is_object) => {
+            Some(all.keys().take(GROUPS_MAX).cloned().collect())
+        }
         _ => None,
     }
 }
