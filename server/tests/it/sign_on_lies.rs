@@ -1,6 +1,7 @@
 //! A provider that lies, because a real one cannot be made to: what it says must not let anybody in.
 
 use crate::{
+    second_factor::code,
     sign_on::{keep, location, refusal, settings},
     support::{App, Browser},
 };
@@ -37,6 +38,7 @@ enum Configuration {
     Endless,
     NoKeys,
     SharedSecretsOnly,
+    NoAuthTime,
 }
 
 /// How it signs.
@@ -138,6 +140,7 @@ async fn configuration(State(liar): State<Liar>) -> Response {
         Configuration::Endless => honest["more"] = json!("x".repeat(2 << 20)),
         Configuration::NoKeys => honest["jwks_uri"] = json!(format!("{issuer}/nothing")),
         Configuration::SharedSecretsOnly => honest["id_token_signing_alg_values_supported"] = json!(["HS256"]),
+        Configuration::NoAuthTime => honest["claims_supported"] = json!(["sub", "groups", "preferred_username"]),
     }
     Json(honest).into_response()
 }
@@ -406,6 +409,7 @@ async fn an_old_login_at_the_provider_proves_nothing_anew() {
             if ago == Some(0) { ("/login/again", true) } else { ("/login/again?refused=1", false) }
         );
         assert!(refusal(&browser).await.contains(words), "{words}");
+        assert_eq!(browser.rpc("enrol", json!({})).await.status().is_success(), proved, "{ago:?}");
     }
 }
 
@@ -442,4 +446,46 @@ async fn the_claim_formats_of_auth0_cognito_and_zitadel_are_accepted() {
     assert!(zitadel("other-client").await.expect_err("another client's token").contains("(azp)"));
     assert_eq!(zitadel(CLIENT_ID).await, Ok(()));
     assert_eq!(scene.app.user("anna").await.role, Role::Admin);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_of_a_provider_without_auth_time_enroll_a_second_factor_and_reauthenticate_with_it() {
+    let scene = Scene::new().await;
+    let (app, browser) = (&scene.app, scene.app.browser());
+    scene.liar.set(|lies| {
+        lies.configuration = Configuration::NoAuthTime;
+        lies.token_answer = Some((Status::BAD_REQUEST, json!({"error": "invalid_grant"})));
+    });
+    let body = json!({"settings": settings(&scene.liar.issuer()), "client_secret": null});
+    let (_, tried) = app.api(&app.token(Role::Admin, true).await, Method::POST, "/single-sign-on/try", body).await;
+    assert!(tried["notes"].to_string().contains("does not list the claim auth_time"), "{tried}");
+
+    let (back, claims) = scene.begin(&browser).await;
+    scene.liar.set(|lies| (lies.claims, lies.token_answer) = (claims, None));
+    assert_eq!(location(&browser.come_back(&back).await), "/");
+    let enroll = async || browser.rpc("enrol", json!({})).await;
+    assert_eq!(enroll().await.status(), StatusCode::OK, "right after the login");
+    app.clock.advance(10 * 60 * 1000);
+    assert_eq!(enroll().await.status(), StatusCode::FORBIDDEN, "ten minutes later");
+
+    let request = browser.get("/login/oidc/again").header("sec-fetch-site", "same-origin");
+    let sent: reqwest::Url = location(&request.send().await.expect("an answer")).parse().expect("a url");
+    let part = |name: &str| sent.query_pairs().find(|(key, _)| key == name).expect("there").1.into_owned();
+    scene.liar.set(|lies| lies.claims = scene.right(&part("nonce")));
+    let back =
+        format!("{}?code=c&state={}&iss={}", app.url("/login/oidc/callback"), part("state"), scene.liar.issuer());
+    assert_eq!(location(&browser.come_back(&back).await), "/login/again?refused=1");
+    assert!(refusal(&browser).await.contains("Set up a second factor"));
+
+    let enrollment: Value = enroll().await.json().await.expect("json");
+    let key = enrollment["key"].as_str().expect("a key");
+    assert_eq!(browser.rpc("confirm_enrolment", json!({"code": code(app, key, 0)})).await.status(), StatusCode::OK);
+    let reauthenticated = async || {
+        let session: Value = browser.rpc("session", json!({})).await.json().await.expect("json");
+        !session["reauthenticated_until"].is_null()
+    };
+    assert!(!reauthenticated().await, "the provider alone allows nothing dangerous");
+    assert_eq!(enroll().await.status(), StatusCode::FORBIDDEN, "only the first second factor");
+    assert_eq!(browser.rpc("reauthenticate", json!({"code": code(app, key, 1)})).await.status(), StatusCode::OK);
+    assert!(reauthenticated().await);
 }

@@ -16,11 +16,13 @@
 mod arrive;
 mod attempt;
 mod check;
+mod enrollment;
 mod http;
 mod provider;
 
 pub(crate) use attempt::Answers;
 pub use attempt::{Arrived, Begun, OidcAnswer, OidcAttempt};
+pub(crate) use enrollment::EnrollmentWindows;
 
 use crate::{
     audit::AuditDraft,

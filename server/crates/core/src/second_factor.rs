@@ -90,7 +90,7 @@ impl Console {
     /// # Errors
     /// `Reauthenticate`; `Conflict` when there is one.
     pub async fn enrol_own(&self, actor: &Actor) -> Result<Enrolment, CoreError> {
-        self.check_own(actor, "second_factor.enrol").await?;
+        self.check_enrollment(actor).await?;
         self.enrol(&actor.user, &actor.name).await
     }
 
@@ -99,7 +99,7 @@ impl Console {
     /// # Errors
     /// `Invalid` at `code`; `Throttled`; `Reauthenticate`; `Conflict` when there is nothing to confirm.
     pub async fn confirm_own(&self, actor: &Actor, code: &SecretString) -> Result<RecoveryCodes, CoreError> {
-        self.check_own(actor, "second_factor.enrol").await?;
+        self.check_enrollment(actor).await?;
         let draft = AuditDraft::by(actor, "second_factor.enrol", &actor.name);
         self.confirm((&actor.user, &actor.name), code, draft).await
     }
@@ -292,6 +292,13 @@ impl Console {
         let good = |row: &UserRow| row.may_log_in() && row.auth_epoch == halfway.auth_epoch;
         let row = row.filter(|row| !over && halfway.enrol == enrol && good(row));
         row.ok_or_else(|| Problem::new(ProblemKind::Unauthenticated, "This took too long; log in again").into())
+    }
+
+    async fn check_enrollment(&self, actor: &Actor) -> Result<(), CoreError> {
+        if matches!(actor.via, Via::Session) && self.0.auth.enrollment_windows.is_open(actor, self.0.clock.now()) {
+            return Ok(());
+        }
+        self.check_own(actor, "second_factor.enrol").await
     }
 
     /// Own accounts are for persons: a session whose password was given again.

@@ -20,7 +20,7 @@ use crate::{
     audit::{AuditDraft, StrangersRows},
     console::Console,
     error::CoreError,
-    oidc::Answers,
+    oidc::{Answers, EnrollmentWindows},
     permit::{Permit, act},
     sessions::{Entered, LoggedIn, ProvedBy},
 };
@@ -46,6 +46,7 @@ pub(crate) struct Auth {
     pub(crate) browsers: OnceCell<SecretString>,
     /// Answers of a provider that were taken.
     pub(crate) answers: Answers,
+    pub(crate) enrollment_windows: EnrollmentWindows,
     /// How many rows of the trail strangers may still make.
     pub(crate) rows: StrangersRows,
 }

@@ -3,7 +3,7 @@
 //! nothing here; how each one ends is a row, as far as strangers may make rows.
 
 use super::{
-    Proved, Refusal,
+    Proved, Refusal, enrollment,
     provider::{Expected, Provider},
 };
 use crate::{
@@ -181,9 +181,13 @@ impl Console {
         let attempt =
             attempt.filter(good).filter(|attempt| self.0.auth.answers.first(attempt, now)).ok_or_else(lost)?;
         let proved = self.proved(&settings, &attempt, &answer, now).await?;
+        let login_time_unavailable = proved.login_time_unavailable;
         match (&attempt.again, actor) {
             (None, _) => {
                 let row = self.arrive(&settings, proved, source, who).await?;
+                if login_time_unavailable {
+                    self.0.auth.enrollment_windows.open(&row.id, now);
+                }
                 let entered = self.entered(&row, ProvedBy::Provider).await?;
                 if let Entered::In(_) = entered {
                     self.note_login(&row, source, "by single sign-on").await?;
@@ -197,6 +201,10 @@ impl Console {
                     let title = "Somebody else logged in at the provider";
                     let detail = format!("Log in there as {}.", actor.name);
                     return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(detail).into());
+                }
+                if login_time_unavailable {
+                    self.0.auth.enrollment_windows.open(user, now);
+                    return Err(enrollment::second_factor_required(actor).into());
                 }
                 self.record(AuditDraft::by(actor, "session.reauthenticate", &actor.name).detail("by single sign-on"))
                     .await?;

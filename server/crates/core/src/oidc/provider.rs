@@ -185,6 +185,12 @@ impl Provider {
         }
     }
 
+    /// Whether the provider lists its claims without `auth_time`, as Google, GitLab and Dex do. A token without the claim is not
+    /// enough to conclude this: a user can remove `max_age` from the request.
+    pub(super) fn omits_auth_time(&self) -> bool {
+        self.metadata.claims_supported().is_some_and(|claims| claims.iter().all(|claim| claim.as_str() != "auth_time"))
+    }
+
     /// Trades a code for the claims that it stands for.
     pub(super) async fn redeem(
         &self,
@@ -200,6 +206,7 @@ impl Provider {
         let moment = |millis: i64| chrono::DateTime::from_timestamp_millis(millis).unwrap_or_default();
         let (late, early) = (moment(expected.now.0 - LEEWAY_MILLIS), moment(expected.now.0 + LEEWAY_MILLIS));
         let fresh = expected.not_before.map(|at| moment(at.0 - LEEWAY_MILLIS));
+        let omits_auth_time = self.omits_auth_time();
         let verifier = self
             .client
             .id_token_verifier()
@@ -215,11 +222,14 @@ impl Provider {
                 (None, _) => Ok(()),
                 (Some(fresh), Some(at)) if at >= fresh => Ok(()),
                 (Some(_), Some(_)) => Err("the login is an old one".to_owned()),
+                // The caller does not count this as a re-authentication; see `Proved::login_time_unavailable`.
+                (Some(_), None) if omits_auth_time => Ok(()),
                 (Some(_), None) => Err("the moment of the login is missing (auth_time)".to_owned()),
             });
         let nonce = Nonce::new(expected.nonce.to_owned());
         let claims = token.claims(&verifier, &nonce).map_err(|error| Refusal::claims(&error))?;
         let mut proved = Proved::read(self.metadata.issuer().as_str(), claims, settings, expected.now)?;
+        proved.login_time_unavailable = omits_auth_time && claims.auth_time().is_none();
         if proved.groups.is_none() || proved.names.is_empty() {
             let subject = claims.subject().clone();
             proved.add(self.user_info(&tokens, subject).await?, settings);
@@ -277,6 +287,11 @@ impl Provider {
         let proofs = &self.metadata.additional_metadata().code_challenge_methods_supported;
         if proofs.as_ref().is_some_and(|proofs| !proofs.iter().any(|proof| proof == "S256")) {
             notes.push("It says that it does not check codes by S256 (PKCE)".to_owned());
+        }
+        if self.omits_auth_time() {
+            let note = "The provider does not list the claim auth_time, so it cannot re-authenticate users. They need a second \
+                        factor in this console to start dangerous operations.";
+            notes.push(note.to_owned());
         }
         if let Some(known) = self.metadata.scopes_supported() {
             let unknown = settings.scopes.iter().filter(|scope| known.iter().all(|known| known.as_str() != **scope));

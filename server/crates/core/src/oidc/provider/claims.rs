@@ -32,6 +32,8 @@ pub(crate) struct Proved {
     pub(crate) names: Vec<String>,
     /// The groups; none when no claim named any.
     pub(crate) groups: Option<Vec<String>>,
+    /// The provider does not support `auth_time`, so the token does not show that the user logged in just now.
+    pub(crate) login_time_unavailable: bool,
 }
 
 impl Proved {
@@ -57,7 +59,8 @@ impl Proved {
         if early {
             return Err(Refusal::token("it is not valid yet; compare the clocks of the provider and of this console"));
         }
-        let mut proved = Self { issuer: issuer.to_owned(), subject, names: Vec::new(), groups: None };
+        let mut proved =
+            Self { issuer: issuer.to_owned(), subject, names: Vec::new(), groups: None, login_time_unavailable: false };
         proved.add(Some(all), settings);
         Ok(proved)
     }
