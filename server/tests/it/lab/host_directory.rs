@@ -1,6 +1,6 @@
 //! The console's directory on hosts: separate from a console's data directory, and compatible with version 0.1.0.
 
-use super::{PATIENCE, members::Cluster};
+use super::{PATIENCE, cluster::Cluster};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
