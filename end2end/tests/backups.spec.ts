@@ -167,10 +167,20 @@ test("all backups stand on one page, and a vault is tried before it is kept", as
     await dialog.getByLabel("Place").selectOption("A bucket of an S3-compatible store");
     await dialog.getByLabel("Endpoint").fill("http://127.0.0.1:9");
     await dialog.getByLabel("Bucket").fill("backups");
+
+    // The configuration permits no bucket, so the console does not look for its own credentials.
+    expectedTrouble.push(/^answer: [45]\d\d .*\/rpc\/create_vault/, /^console: .*status of [45]\d\d .*\/rpc\/create_vault/);
+    await dialog.getByLabel("Credentials").selectOption("AWS credential chain");
+    await expect(dialog.getByLabel("Session token")).toHaveCount(0);
+    await dialog.getByRole("button", { name: "Try and save" }).click();
+    await expect(dialog.getByText('Add "http://127.0.0.1:9/backups" to aws_credential_buckets')).toBeVisible();
+    await shotsWideAndNarrow(page, "vault-s3-chain");
+
+    await dialog.getByLabel("Credentials").selectOption("Access key");
     await dialog.getByLabel("Access key ID").fill("key");
     await dialog.getByLabel("Secret access key").fill("secret");
+    await dialog.getByLabel("Session token").fill("token");
     await shotsWideAndNarrow(page, "vault-s3");
-    expectedTrouble.push(/^answer: [45]\d\d .*\/rpc\/create_vault/, /^console: .*status of [45]\d\d .*\/rpc\/create_vault/);
     await dialog.getByRole("button", { name: "Try and save" }).click();
     await expect(dialog.getByRole("alert").or(dialog.locator(".field-error")).filter({ hasText: /./ }).first()).toBeVisible({ timeout: 60_000 });
 

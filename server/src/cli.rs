@@ -114,6 +114,9 @@ struct Serve {
     /// Where etcd's releases are downloaded from, in upstream's layout
     #[arg(long, env = "QUORATE_ETCD_DOWNLOAD_URL", value_name = "URL")]
     etcd_download_url: Option<String>,
+    /// A bucket that may use the AWS credentials of this process: BUCKET at AWS, or ENDPOINT/BUCKET; may be given several times
+    #[arg(long, env = "QUORATE_AWS_CREDENTIAL_BUCKETS", value_name = "BUCKET", value_delimiter = ',')]
+    aws_credential_buckets: Vec<String>,
     #[command(flatten)]
     tls: Tls,
     #[command(flatten)]
@@ -184,6 +187,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         overrides.public_url.clone_from(&serve.public_url);
         overrides.trusted_proxy.clone_from(&serve.trusted_proxy);
         overrides.etcd_download_url.clone_from(&serve.etcd_download_url);
+        overrides.aws_credential_buckets.clone_from(&serve.aws_credential_buckets);
         overrides.tls_cert.clone_from(&serve.tls.tls_cert);
         overrides.tls_key.clone_from(&serve.tls.tls_key);
         overrides.tls_self_signed = serve.tls.tls_self_signed;

@@ -149,6 +149,9 @@ pub fn console(store: Store, settings: &Settings, clock: Arc<dyn Clock>) -> Cons
 fn config(settings: &Settings) -> Config {
     let mut config = Config::new(settings.data_dir.clone());
     config.etcd_download_url.clone_from(&settings.etcd_download_url);
+    let environment =
+        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    config.aws_chain = quorate_core::config::AwsChain::new(&settings.aws_credential_buckets, environment.collect());
     config.abort_after_log_entries = crash_point();
     config
 }

@@ -43,6 +43,8 @@ pub struct Settings {
     pub audit_webhook_secret: Option<PathBuf>,
     /// A file with the only authorities (PEM) that may vouch for both, instead of the system's.
     pub audit_ca: Option<PathBuf>,
+    /// Buckets that may use the AWS credentials of this process.
+    pub aws_credential_buckets: Vec<String>,
 }
 
 /// How TLS is served.
@@ -76,6 +78,7 @@ impl Default for Settings {
             audit_webhook: None,
             audit_webhook_secret: None,
             audit_ca: None,
+            aws_credential_buckets: Vec::new(),
         }
     }
 }
@@ -125,6 +128,9 @@ pub struct Overrides {
     /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit_ca: Option<PathBuf>,
+    /// See [`Settings`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub aws_credential_buckets: Vec<String>,
 }
 
 /// Why the settings cannot be used.

@@ -20,12 +20,13 @@ pub(crate) async fn vaults() -> Result<Vec<snapshots::Vault>, AppError> {
 pub(crate) async fn create_vault(
     vault: snapshots::NewVault,
     secret_access_key: Option<SecretInput>,
+    session_token: Option<SecretInput>,
     identity: Option<SecretInput>,
 ) -> Result<snapshots::Vault, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
-    let (secret_access_key, identity) =
-        (secret_access_key.map(SecretInput::into_secret), identity.map(SecretInput::into_secret));
-    let secrets = quorate_core::vaults::NewVaultSecrets { secret_access_key, identity };
+    let [secret_access_key, session_token, identity] =
+        [secret_access_key, session_token, identity].map(|input| input.map(SecretInput::into_secret));
+    let secrets = quorate_core::vaults::NewVaultSecrets { secret_access_key, session_token, identity };
     Ok(console.create_vault(&permit, vault, secrets).await?)
 }
 
@@ -35,12 +36,13 @@ pub(crate) async fn edit_vault(
     id: VaultId,
     vault: snapshots::NewVault,
     secret_access_key: Option<SecretInput>,
+    session_token: Option<SecretInput>,
     identity: Option<SecretInput>,
 ) -> Result<snapshots::Vault, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
-    let (secret_access_key, identity) =
-        (secret_access_key.map(SecretInput::into_secret), identity.map(SecretInput::into_secret));
-    let secrets = quorate_core::vaults::NewVaultSecrets { secret_access_key, identity };
+    let [secret_access_key, session_token, identity] =
+        [secret_access_key, session_token, identity].map(|input| input.map(SecretInput::into_secret));
+    let secrets = quorate_core::vaults::NewVaultSecrets { secret_access_key, session_token, identity };
     Ok(console.edit_vault(&permit, &id, vault, secrets).await?)
 }
 

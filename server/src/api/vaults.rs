@@ -34,6 +34,10 @@ pub struct GivenVault {
     /// The secret half of the access key of an S3-compatible store; stays as it is without it.
     #[schema(value_type = Option<String>, format = Password)]
     pub secret_access_key: Option<SecretString>,
+    /// The session token of a temporary access key. Send it together with `secret_access_key`; a new secret without it deletes the
+    /// stored token.
+    #[schema(value_type = Option<String>, format = Password)]
+    pub session_token: Option<SecretString>,
     /// An age identity, `AGE-SECRET-KEY-1…`, that decrypts snapshots; stays as it is without it, and is forgotten if empty.
     #[schema(value_type = Option<String>, format = Password)]
     pub identity: Option<SecretString>,
@@ -41,8 +45,8 @@ pub struct GivenVault {
 
 impl GivenVault {
     fn split(self) -> (NewVault, NewVaultSecrets) {
-        let Self { name, place, budget, recipient, secret_access_key, identity } = self;
-        (NewVault { name, place, budget, recipient }, NewVaultSecrets { secret_access_key, identity })
+        let Self { name, place, budget, recipient, secret_access_key, session_token, identity } = self;
+        (NewVault { name, place, budget, recipient }, NewVaultSecrets { secret_access_key, session_token, identity })
     }
 }
 

@@ -17,6 +17,7 @@ mod many_hosts;
 mod members;
 mod openapi;
 mod requests;
+mod s3;
 mod second_factor;
 mod secrets;
 mod service_users;

@@ -4,7 +4,7 @@ use quorate_core::{
     Console,
     actor::Actor,
     clock::{Clock, TestClock},
-    config::Config,
+    config::{AwsChain, Config},
     permit::act,
 };
 use quorate_domain::{Role, Scope, UserId, tokens::CreateToken, users::UserSummary};
@@ -13,6 +13,7 @@ use quorate_store::{MasterKey, Store};
 use quorate_testkit::{
     app::is_active,
     etcd::{PATIENCE, VERSION, programs_for_console},
+    s3,
     until::until_some,
 };
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, redirect::Policy};
@@ -60,6 +61,14 @@ impl App {
         programs_for_console(dir.path(), VERSION);
         let mut config = Config::new(dir.path().to_owned());
         config.audit_sinks = settings.audit_sinks().expect("sinks");
+        // Only keys in the environment, so that no test contacts a metadata service.
+        let environment = [
+            ("AWS_ACCESS_KEY_ID", s3::ID),
+            ("AWS_SECRET_ACCESS_KEY", s3::SECRET),
+            ("AWS_EC2_METADATA_DISABLED", "true"),
+        ];
+        let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        config.aws_chain = AwsChain::new(&settings.aws_credential_buckets, environment.into());
         let console = Console::new(store, shared, config);
         console.bring_up().await.expect("console");
         let stop = CancellationToken::new();

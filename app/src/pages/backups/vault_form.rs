@@ -5,7 +5,7 @@ use crate::{
     components::{
         button::{Button, Look},
         dialog::{Dialog, open_while},
-        field::{CheckBox, Field, Select},
+        field::{CheckBox, Field, Select, TextArea},
         problem::ProblemBox,
         task::Task,
         toast::Toasts,
@@ -19,11 +19,13 @@ use leptos::{ev, prelude::*};
 use quorate_domain::{
     Problem, VaultId,
     problem::FieldError,
-    snapshots::{NewVault, Vault, VaultPlace},
+    snapshots::{NewVault, S3Credentials, Vault, VaultPlace},
     wide::Wide,
 };
 
 const GIB: u64 = 1 << 30;
+const ACCESS_KEY: &str = "access_key";
+const AWS_CHAIN: &str = "aws_chain";
 
 /// What the dialog is about: a vault, or none for a new one.
 #[derive(Clone, PartialEq)]
@@ -57,6 +59,9 @@ struct Typed {
     bucket: String,
     prefix: String,
     access_key_id: String,
+    aws_chain: bool,
+    ca_certificate: String,
+    checksums: bool,
     budget: String,
     recipient: String,
 }
@@ -71,8 +76,9 @@ impl Typed {
         };
         match vault.place.clone() {
             VaultPlace::Local { directory } => typed.directory = directory,
-            VaultPlace::S3 { endpoint, region, bucket, prefix, access_key_id } => {
+            VaultPlace::S3 { endpoint, region, bucket, prefix, access_key_id, ca_certificate, checksums, .. } => {
                 typed = Self { s3: true, endpoint, region, bucket, prefix, access_key_id, ..typed };
+                typed = Self { aws_chain: vault.place.uses_aws_chain(), ca_certificate, checksums, ..typed };
             }
         }
         typed
@@ -87,7 +93,10 @@ impl Typed {
                 region: text(&self.region),
                 bucket: text(&self.bucket),
                 prefix: text(&self.prefix),
-                access_key_id: text(&self.access_key_id),
+                access_key_id: if self.aws_chain { String::new() } else { text(&self.access_key_id) },
+                credentials: if self.aws_chain { S3Credentials::AwsChain } else { S3Credentials::AccessKey },
+                ca_certificate: text(&self.ca_certificate),
+                checksums: self.checksums,
             }
         } else {
             VaultPlace::Local { directory: text(&self.directory) }
@@ -139,6 +148,10 @@ struct Form {
     prefix: RwSignal<String>,
     access_key_id: RwSignal<String>,
     secret: RwSignal<String>,
+    session_token: RwSignal<String>,
+    credentials: RwSignal<String>,
+    ca_certificate: RwSignal<String>,
+    checksums: RwSignal<bool>,
     budget: RwSignal<String>,
     recipient: RwSignal<String>,
     identity: RwSignal<String>,
@@ -163,6 +176,10 @@ impl Form {
             prefix: text(typed.prefix),
             access_key_id: text(typed.access_key_id),
             secret: text(String::new()),
+            session_token: text(String::new()),
+            credentials: text(if typed.aws_chain { AWS_CHAIN } else { ACCESS_KEY }.to_owned()),
+            ca_certificate: text(typed.ca_certificate),
+            checksums: RwSignal::new(typed.checksums),
             budget: text(typed.budget),
             recipient: text(typed.recipient),
             identity: text(String::new()),
@@ -183,6 +200,9 @@ impl Form {
             bucket: text(self.bucket),
             prefix: text(self.prefix),
             access_key_id: text(self.access_key_id),
+            aws_chain: text(self.credentials) == AWS_CHAIN,
+            ca_certificate: text(self.ca_certificate),
+            checksums: self.checksums.get_untracked(),
             budget: text(self.budget),
             recipient: text(self.recipient),
         }
@@ -198,11 +218,14 @@ impl Form {
     fn save(self, editing: RwSignal<Option<Editing>>, again: Callback<()>) {
         self.task.run(move || async move {
             let vault = self.typed().vault().map_err(AppError)?;
-            let secret = Self::secret(self.secret, false);
+            // Hidden fields can still hold text from an earlier choice.
+            let uses_key = matches!(vault.place, VaultPlace::S3 { credentials: S3Credentials::AccessKey, .. });
+            let [secret, token] =
+                [self.secret, self.session_token].map(|field| Self::secret(field, false).filter(|_| uses_key));
             let identity = Self::secret(self.identity, self.forget_identity.get_untracked());
             let saved = match self.id.get_value() {
-                Some(id) => rpc::vaults::edit_vault(id, vault, secret, identity).await?,
-                None => rpc::vaults::create_vault(vault, secret, identity).await?,
+                Some(id) => rpc::vaults::edit_vault(id, vault, secret, token, identity).await?,
+                None => rpc::vaults::create_vault(vault, secret, token, identity).await?,
             };
             self.toasts.say(format!("{} works and is kept", saved.name));
             let _ = editing.try_set(None);
@@ -254,16 +277,35 @@ impl Form {
     }
 
     fn s3(self) -> AnyView {
-        let kept = self.id.with_value(Option::is_some);
-        let hint =
-            if kept { "Leave it empty to keep the one that is sealed." } else { "Sealed at once; never shown again." };
+        let uses_key = memo(move || self.credentials.with(|source| source == ACCESS_KEY));
+        let sources = [(ACCESS_KEY, "Access key"), (AWS_CHAIN, "AWS credential chain")];
+        let sources = sources.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
+        let checksums_error = self.task.field("checksums");
         view! {
             <Field label="Endpoint" name="vault_endpoint" value=self.endpoint mono=true placeholder="https://s3.example.org" hint="Empty for AWS' own of the region" error=self.task.field("endpoint")/>
             <Field label="Region" name="vault_region" value=self.region mono=true hint="Empty where the store knows none" error=self.task.field("region")/>
             <Field label="Bucket" name="vault_bucket" value=self.bucket mono=true error=self.task.field("bucket")/>
             <Field label="Prefix" name="vault_prefix" value=self.prefix mono=true hint="What all objects' names start with; may be empty" error=self.task.field("prefix")/>
+            <Select label="Credentials" name="vault_credentials" value=self.credentials options=sources hint="The chain uses the environment, profile or IAM role of the console's process." error=self.task.field("credentials")/>
+            {move || uses_key.get().then(|| self.access_key())}
+            <TextArea label="CA certificate" name="vault_ca_certificate" value=self.ca_certificate rows=3 hint="PEM. Only for an endpoint with a private CA." error=self.task.field("ca_certificate")/>
+            <CheckBox label="Send upload checksums (for Object Lock; always on for AWS)" name="vault_checksums" value=self.checksums/>
+            {move || checksums_error.get().map(|error| view! { <p class="field-error" role="alert">{error}</p> })}
+        }
+        .into_any()
+    }
+
+    fn access_key(self) -> AnyView {
+        let stored = self.id.with_value(Option::is_some);
+        let hint = if stored {
+            "Leave empty to keep the stored key and token."
+        } else {
+            "Stored encrypted and never shown again."
+        };
+        view! {
             <Field label="Access key ID" name="vault_access_key_id" value=self.access_key_id mono=true error=self.task.field("access_key_id")/>
             <Field label="Secret access key" name="vault_secret" kind="password" autocomplete="new-password" value=self.secret hint=hint error=self.task.field("secret_access_key")/>
+            <Field label="Session token" name="vault_session_token" kind="password" autocomplete="new-password" value=self.session_token hint="Only for temporary keys. Backups fail when the token expires." error=self.task.field("session_token")/>
         }
         .into_any()
     }
@@ -306,7 +348,10 @@ mod tests {
             region: "eu".into(),
             bucket: "b".into(),
             prefix: "p".into(),
-            access_key_id: "key".into(),
+            access_key_id: String::new(),
+            credentials: S3Credentials::AwsChain,
+            ca_certificate: "PEM".into(),
+            checksums: true,
         };
         (vault.budget, vault.recipient) = (None, None);
         assert_eq!(Typed::of(&vault).vault(), Ok(of(&vault)));

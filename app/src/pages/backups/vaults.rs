@@ -211,6 +211,9 @@ mod tests {
             bucket: "backups".into(),
             prefix: "etcd".into(),
             access_key_id: "key".into(),
+            credentials: Default::default(),
+            ca_certificate: String::new(),
+            checksums: false,
         };
         assert_eq!(shown(&vault)[1..6], ["backups/etcd at AWS", "The disk is full", "1", "8 KiB", "none"]);
     }

@@ -6,6 +6,8 @@ use std::{path::PathBuf, time::Duration};
 /// Where upstream keeps its releases, unless an install or the settings name another place.
 pub use quorate_remote::releases::OFFICIAL_BASE as UPSTREAM_RELEASES;
 
+pub use quorate_vault::AwsChain;
+
 /// The console's settings.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -28,6 +30,8 @@ pub struct Config {
     pub key_history_wait: Duration,
     /// Where audit rows are sent to.
     pub audit_sinks: Vec<AuditSink>,
+    /// The process's AWS credentials, and the buckets that may use them.
+    pub aws_chain: AwsChain,
 }
 
 impl Config {
@@ -43,6 +47,7 @@ impl Config {
             key_files_bytes: 1 << 30,
             key_history_wait: Duration::from_secs(3),
             audit_sinks: Vec::new(),
+            aws_chain: AwsChain::default(),
         }
     }
 

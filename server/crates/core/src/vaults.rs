@@ -2,6 +2,7 @@
 //! other's; secrets are sealed at once, in the transaction of their vault, and never come out; the place of snapshots that are there
 //! does not move. What a place is, is the crate `vault`'s; whether it is there, `snapshots::presence`'s.
 
+mod access_key;
 mod places;
 
 use crate::{
@@ -28,6 +29,8 @@ const FIRST: &str = "local";
 pub struct NewVaultSecrets {
     /// The secret half of its access key.
     pub secret_access_key: Option<SecretString>,
+    /// The session token of a temporary access key. A new secret access key without one deletes the stored token.
+    pub session_token: Option<SecretString>,
     /// An age identity that decrypts its snapshots.
     pub identity: Option<SecretString>,
 }
@@ -61,6 +64,7 @@ impl Console {
         secrets: NewVaultSecrets,
     ) -> Result<Vault, CoreError> {
         let row = VaultRow { vault: self.blank(new)?, secret: None, identity: None };
+        let secrets = secrets.for_storage(&row.vault.place)?;
         let apart = self.apart(&row.vault).await?;
         let place = self.try_place(&row, &opened(&secrets, &VaultSecrets::default())).await?;
         let (row, now) = (self.with_ids(row, &secrets), self.0.clock.now());
@@ -88,6 +92,7 @@ impl Console {
     ) -> Result<Vault, CoreError> {
         let old = self.vault_row(id).await?;
         let vault = Vault { id: old.vault.id.clone(), at: old.vault.at, ..self.blank(new)? };
+        let secrets = secrets.for_storage(&vault.place)?;
         if old.vault.snapshots > 0 && !same_place(&old.vault.place, &vault.place) {
             let title = format!(
                 "{} holds {}, which would be looked for elsewhere",
@@ -234,14 +239,20 @@ impl Console {
 
     /// A vault with its secrets unsealed, as long as the handle lives.
     pub(crate) async fn place(&self, row: &VaultRow) -> Result<Place, CoreError> {
-        let secrets = self.vault_secrets(row).await?;
-        Place::open(&row.vault.place, row.vault.recipient.as_deref(), &secrets).map_err(vault_problem)
+        self.open_place(&row.vault, &self.vault_secrets(row).await?)
+    }
+
+    fn open_place(&self, vault: &Vault, stored: &VaultSecrets) -> Result<Place, CoreError> {
+        let (secret_access_key, session_token) = access_key::split(stored.secret_access_key.as_ref());
+        let (aws_chain, identity) = (self.0.config.aws_chain.clone(), stored.identity.clone());
+        let secrets = VaultSecrets { secret_access_key, session_token, aws_chain, identity };
+        Place::open(&vault.place, vault.recipient.as_deref(), &secrets).map_err(vault_problem)
     }
 
     async fn vault_secrets(&self, row: &VaultRow) -> Result<VaultSecrets, CoreError> {
         let secret_access_key = self.unsealed(row.secret.as_ref(), VAULT_SECRET).await?;
         let identity = self.unsealed(row.identity.as_ref(), VAULT_IDENTITY).await?;
-        Ok(VaultSecrets { secret_access_key, identity })
+        Ok(VaultSecrets { secret_access_key, identity, ..VaultSecrets::default() })
     }
 
     async fn unsealed(&self, id: Option<&SecretId>, purpose: &str) -> Result<Option<SecretString>, CoreError> {
@@ -252,7 +263,7 @@ impl Console {
     }
 
     async fn try_place(&self, row: &VaultRow, secrets: &VaultSecrets) -> Result<Place, CoreError> {
-        let place = Place::open(&row.vault.place, row.vault.recipient.as_deref(), secrets).map_err(vault_problem)?;
+        let place = self.open_place(&row.vault, secrets)?;
         place.try_out().await.map_err(vault_problem)?;
         Ok(place)
     }
@@ -311,6 +322,7 @@ fn opened(new: &NewVaultSecrets, kept: &VaultSecrets) -> VaultSecrets {
     VaultSecrets {
         secret_access_key: either(&new.secret_access_key, &kept.secret_access_key),
         identity: either(&new.identity, &kept.identity),
+        ..VaultSecrets::default()
     }
 }
 
@@ -328,7 +340,10 @@ fn same_place(old: &VaultPlace, new: &VaultPlace) -> bool {
 pub(crate) fn place_words(place: &VaultPlace) -> String {
     match place {
         VaultPlace::Local { directory } => directory.clone(),
-        VaultPlace::S3 { endpoint, bucket, prefix, .. } => format!("{bucket}/{prefix} at {endpoint}"),
+        VaultPlace::S3 { endpoint, bucket, prefix, .. } => {
+            let credentials = if place.uses_aws_chain() { ", with the AWS credential chain" } else { "" };
+            format!("{bucket}/{prefix} at {endpoint}{credentials}")
+        }
     }
 }
 
@@ -381,6 +396,9 @@ mod tests {
             bucket: bucket.into(),
             prefix: prefix.into(),
             access_key_id: "key".into(),
+            credentials: Default::default(),
+            ca_certificate: String::new(),
+            checksums: false,
         };
         let local = |directory: &str| VaultPlace::Local { directory: directory.into() };
         assert!(same_place(&s3("http://a", "b", "p"), &s3("https://c", "b", "p")));
@@ -391,8 +409,9 @@ mod tests {
 
     #[test]
     fn a_secret_that_is_not_given_stays_and_an_empty_one_is_forgotten() {
-        let kept = VaultSecrets { secret_access_key: Some("old".into()), identity: Some("mine".into()) };
-        let new = NewVaultSecrets { secret_access_key: None, identity: Some("".into()) };
+        let kept =
+            VaultSecrets { secret_access_key: Some("old".into()), identity: Some("mine".into()), ..Default::default() };
+        let new = NewVaultSecrets { identity: Some("".into()), ..Default::default() };
         let opened = opened(&new, &kept);
         assert_eq!(opened.secret_access_key.expect("kept").expose_secret(), "old");
         assert!(opened.identity.is_none());

@@ -19,7 +19,7 @@ pub use restore::{Bump, RescueParams, RescueWay, RestoreInPlaceParams, RestoreNe
 pub use retention::{Kept, Retention};
 pub use schedule::{NewSchedule, NextRun, Schedule};
 pub use survivors::{LogEnd, LogPosition, Presence, Remains, Survivor, Survivors, WayOut, comes_back, rank, ways_out};
-pub use vault::{NewVault, Vault, VaultPlace};
+pub use vault::{NewVault, S3Credentials, Vault, VaultPlace};
 
 use crate::{
     ids::{ClusterId, DrillId, HostId, OperationId, ScheduleId, SnapshotId, VaultId},

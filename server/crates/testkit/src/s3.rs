@@ -1,6 +1,12 @@
 //! A real S3 server, and a wire to it that can be cut. Invariant: the server checks signatures and keeps real files; the wire cuts after
 //! so many bytes, exactly, whatever the client is doing then.
 
+use crate::pki::Pair;
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::Incoming,
+    service::{Service, service_fn},
+};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto::Builder,
@@ -20,6 +26,14 @@ use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinHandle,
 };
+use tokio_rustls::{
+    TlsAcceptor,
+    rustls::{
+        ServerConfig,
+        crypto::ring,
+        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    },
+};
 
 /// The access key that every server knows, its secret half, and the one bucket.
 pub const ID: &str = "AKQUORATE";
@@ -27,6 +41,37 @@ pub const ID: &str = "AKQUORATE";
 pub const SECRET: &str = "a-secret-that-is-not-told";
 /// See [`ID`].
 pub const BUCKET: &str = "snapshots";
+
+/// What a server requires in addition to the access key.
+#[derive(Default)]
+pub struct Requirements {
+    /// Serve TLS with this certificate.
+    pub tls: Option<Pair>,
+    /// Every request needs this session token.
+    pub session_token: Option<&'static str>,
+    /// Uploads need a checksum header, as in a bucket with Object Lock retention.
+    pub object_lock: bool,
+}
+
+impl Requirements {
+    /// The error code and message for a request that does not meet them.
+    fn violation(&self, request: &Request<Incoming>) -> Option<(&'static str, &'static str)> {
+        let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
+        if header("x-amz-security-token") != self.session_token {
+            return Some(("InvalidToken", "Wrong session token"));
+        }
+        (self.object_lock && request.method() == Method::PUT && header("x-amz-checksum-sha256").is_none())
+            .then_some(("InvalidRequest", "Object Lock needs a Content-MD5 or x-amz-checksum- header"))
+    }
+}
+
+fn acceptor(pair: &Pair) -> TlsAcceptor {
+    let certificate = CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("a certificate");
+    let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).expect("a key");
+    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().expect("TLS versions").with_no_client_auth();
+    TlsAcceptor::from(Arc::new(config.with_single_cert(vec![certificate], key).expect("a matching key")))
+}
 
 /// An S3 server with one bucket and one key.
 pub struct Server {
@@ -39,20 +84,42 @@ pub struct Server {
 impl Server {
     /// One with an empty bucket.
     pub async fn start() -> Self {
+        Self::requiring(Requirements::default()).await
+    }
+
+    /// The same, with additional requirements.
+    pub async fn requiring(requirements: Requirements) -> Self {
         let root = tempfile::tempdir().expect("a root");
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let mut service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("a file system"));
         service.set_auth(SimpleAuth::from_single(ID, SECRET));
-        let service = service.build();
+        let (store, tls) = (service.build(), requirements.tls.as_ref().map(acceptor));
+        let requirements = Arc::new(requirements);
+        let service = service_fn(move |request: Request<Incoming>| {
+            let (store, violation) = (store.clone(), requirements.violation(&request));
+            async move {
+                let Some((code, message)) = violation else { return Service::call(&store, request).await };
+                let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
+                let mut response = Response::new(s3s::Body::from(body));
+                *response.status_mut() = StatusCode::BAD_REQUEST;
+                Ok(response)
+            }
+        });
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("its address");
         let task = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let service = service.clone();
+                let (service, tls) = (service.clone(), tls.clone());
                 tokio::spawn(async move {
                     let http = Builder::new(TokioExecutor::new());
                     // A client that goes away is no failure of the server.
-                    let _ = http.serve_connection(TokioIo::new(socket), service).await;
+                    let _ = match tls {
+                        None => http.serve_connection(TokioIo::new(socket), service).await,
+                        Some(tls) => {
+                            let Ok(socket) = tls.accept(socket).await else { return };
+                            http.serve_connection(TokioIo::new(socket), service).await
+                        }
+                    };
                 });
             }
         });

@@ -30,6 +30,14 @@ pub enum VaultError {
         /// Where.
         place: String,
     },
+    /// The AWS credential chain gave no usable credentials.
+    #[error("Cannot use the AWS credential chain: {detail}")]
+    Chain {
+        /// The cause, and what to do.
+        detail: String,
+        /// Whether a retry can succeed.
+        transient: bool,
+    },
     /// There is no such bucket.
     #[error("{place} has no bucket named {bucket}; create it there or correct its name")]
     NoBucket {
@@ -87,7 +95,7 @@ pub enum VaultError {
     /// A setting of the vault is wrong.
     #[error("{what}")]
     Setting {
-        /// The field of a form that shows it: `directory`, `endpoint`, `region`, `recipient`, `identity`, `secret_access_key`, `name`.
+        /// The field of the form that shows it.
         field: &'static str,
         /// What is wrong, as a sentence.
         what: String,
@@ -122,6 +130,7 @@ impl VaultError {
         match self {
             Self::Setting { field, .. } => Some(field),
             Self::Credentials { .. } => Some("secret_access_key"),
+            Self::Chain { .. } => Some("credentials"),
             Self::NoBucket { .. } => Some("bucket"),
             Self::NoIdentity { .. } | Self::WrongIdentity { .. } => Some("identity"),
             _ => None,
@@ -130,7 +139,7 @@ impl VaultError {
 
     /// Whether the same may go well later without anybody's doing.
     pub fn passes(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::Remote { .. })
+        matches!(self, Self::Unreachable { .. } | Self::Remote { .. } | Self::Chain { transient: true, .. })
     }
 
     /// What a failed call to the local file system means; `doing` completes "does not allow to …".

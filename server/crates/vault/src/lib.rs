@@ -19,6 +19,7 @@ mod writer;
 pub use digests::{Damage, Digested, Digests, Shape};
 pub use error::VaultError;
 pub use local::Room;
+pub use s3::AwsChain;
 pub use seal::recipient_of;
 pub use vault::{ByteStream, Entry, Reading, Vault, VaultSecrets};
 pub use writer::{Writer, Written};

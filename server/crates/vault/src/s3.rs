@@ -1,18 +1,28 @@
 //! A vault in a bucket. Invariant: a snapshot is a multipart upload, so nothing is visible before `complete`, and every way out but
 //! that aborts it; what the store got is proven by the SHA-256 in each part's signature. The store is never asked without bounds.
 
+mod chain;
 mod classify;
 mod upload;
 
-use crate::{error::VaultError, sink::Sink, vault::ByteStream};
+pub use chain::AwsChain;
+
+use crate::{
+    error::VaultError,
+    sink::Sink,
+    vault::{ByteStream, VaultSecrets},
+};
 use classify::{Asked, classify};
 use futures::{StreamExt, TryStreamExt};
 use object_store::{
-    BackoffConfig, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder},
+    BackoffConfig, Certificate, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig,
+    StaticCredentialProvider,
+    aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider, Checksum},
     path::Path,
 };
-use secrecy::{ExposeSecret, SecretString};
+use quorate_domain::snapshots::S3Credentials;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
+use secrecy::ExposeSecret;
 use std::{ops::Range, sync::Arc, time::Duration};
 
 /// How the bucket is reached.
@@ -21,8 +31,10 @@ pub(crate) struct Settings<'a> {
     pub(crate) region: &'a str,
     pub(crate) bucket: &'a str,
     pub(crate) prefix: &'a str,
-    pub(crate) access_key_id: &'a str,
-    pub(crate) secret_access_key: &'a SecretString,
+    pub(crate) credentials: S3Credentials,
+    pub(crate) provider: AwsCredentialProvider,
+    pub(crate) ca_certificate: &'a str,
+    pub(crate) checksums: bool,
 }
 
 /// The bucket. Its client would print the secret, so this prints none of it.
@@ -35,6 +47,7 @@ pub(crate) struct Bucket {
     place: Arc<str>,
     bucket: Arc<str>,
     prefix: Path,
+    credentials: S3Credentials,
 }
 
 impl std::fmt::Debug for Bucket {
@@ -48,7 +61,7 @@ impl Bucket {
     pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, VaultError> {
         // reqwest comes without a provider of its own; whoever installed one before installed this one.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let endpoint = settings.endpoint.trim().trim_end_matches('/');
+        let endpoint = settings.endpoint;
         let shown = if endpoint.is_empty() { "AWS" } else { endpoint };
         Ok(Self {
             store: Arc::new(client(settings, endpoint, 5, Duration::from_secs(60))?),
@@ -57,6 +70,7 @@ impl Bucket {
             place: format!("The bucket {} at {shown}", settings.bucket).into(),
             bucket: settings.bucket.into(),
             prefix: Path::from(settings.prefix.trim_matches('/')),
+            credentials: settings.credentials,
         })
     }
 
@@ -70,7 +84,8 @@ impl Bucket {
 
     /// What a failed request for `name` means.
     fn failed(&self, name: &str, doing: &str, error: &Error) -> VaultError {
-        classify(error, Asked { endpoint: &self.endpoint, place: &self.place, bucket: &self.bucket, name, doing })
+        let Self { endpoint, place, bucket, credentials, .. } = self;
+        classify(error, Asked { endpoint, place, bucket, name, doing, credentials: *credentials })
     }
 
     /// A sink for an object that is not there yet.
@@ -156,6 +171,40 @@ pub(crate) struct Found {
     pub(crate) stream: ByteStream,
 }
 
+/// The stored access key.
+pub(crate) fn access_key(id: &str, secrets: &VaultSecrets) -> Result<AwsCredentialProvider, VaultError> {
+    let missing = || VaultError::Setting { field: "secret_access_key", what: "Enter the secret access key".into() };
+    let secret_key = secrets.secret_access_key.as_ref().ok_or_else(missing)?.expose_secret().to_owned();
+    let token = secrets.session_token.as_ref().map(|token| token.expose_secret().to_owned());
+    for (field, value) in [("access_key_id", id), ("session_token", token.as_deref().unwrap_or_default())] {
+        if !fits_header(value) {
+            let what = "The value contains a line break or another invalid character. Paste it again.".into();
+            return Err(VaultError::Setting { field, what });
+        }
+    }
+    Ok(Arc::new(StaticCredentialProvider::new(AwsCredential { key_id: id.to_owned(), secret_key, token })))
+}
+
+/// The client cannot sign a request with any other key ID or token.
+fn fits_header(value: &str) -> bool {
+    value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
+}
+
+/// The certificates in `pem`, which can be indented or start with a byte order mark.
+fn authorities(pem: &str) -> Result<Vec<Certificate>, VaultError> {
+    let lines: Vec<&str> = pem.trim_start_matches('\u{feff}').lines().map(str::trim).collect();
+    let parses = |der| rustls::RootCertStore::empty().add(der).is_ok();
+    let pem = lines.join("\n");
+    let valid = CertificateDer::pem_slice_iter(pem.as_bytes()).all(|der| der.is_ok_and(parses));
+    match Certificate::from_pem_bundle(pem.as_bytes()) {
+        Ok(found) if valid && (!found.is_empty() || pem.trim().is_empty()) => Ok(found),
+        _ => Err(VaultError::Setting {
+            field: "ca_certificate",
+            what: "Invalid CA certificate. Paste it in PEM format, including the BEGIN and END lines.".into(),
+        }),
+    }
+}
+
 fn client(settings: &Settings<'_>, endpoint: &str, retries: usize, patience: Duration) -> Result<AmazonS3, VaultError> {
     // A database takes longer than any bound on a whole request; silence is what is bounded.
     let options = ClientOptions::new()
@@ -163,6 +212,7 @@ fn client(settings: &Settings<'_>, endpoint: &str, retries: usize, patience: Dur
         .with_connect_timeout(Duration::from_secs(5))
         .with_read_timeout(Duration::from_secs(120))
         .with_allow_http(endpoint.starts_with("http://"));
+    let options = authorities(settings.ca_certificate)?.into_iter().fold(options, ClientOptions::with_root_certificate);
     let backoff =
         BackoffConfig { init_backoff: Duration::from_millis(200), max_backoff: Duration::from_secs(10), base: 2.0 };
     let region = if settings.region.is_empty() { "us-east-1" } else { settings.region };
@@ -171,12 +221,14 @@ fn client(settings: &Settings<'_>, endpoint: &str, retries: usize, patience: Dur
         .with_retry(RetryConfig { backoff, max_retries: retries, retry_timeout: patience })
         .with_region(region)
         .with_bucket_name(settings.bucket)
-        .with_access_key_id(settings.access_key_id)
-        .with_secret_access_key(settings.secret_access_key.expose_secret())
+        .with_credentials(Arc::clone(&settings.provider))
         // Not every store has the bulk call, and one object goes at a time.
         .with_disable_bulk_delete(true);
     if !endpoint.is_empty() {
         builder = builder.with_endpoint(endpoint);
+    }
+    if settings.checksums {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
     builder.build().map_err(|error| VaultError::Setting {
         field: "endpoint",

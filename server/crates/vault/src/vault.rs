@@ -6,7 +6,7 @@ use crate::{
     error::VaultError,
     local::{self, Folder, Room},
     names, s3,
-    s3::Bucket,
+    s3::{AwsChain, Bucket},
     seal,
     writer::{Writer, Written},
 };
@@ -16,7 +16,7 @@ use futures::{
     Stream, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use quorate_domain::snapshots::VaultPlace;
+use quorate_domain::snapshots::{S3Credentials, VaultPlace};
 use secrecy::SecretString;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt::Display, ops::Range, path::Path, sync::Arc};
@@ -28,11 +28,15 @@ pub type ByteStream = BoxStream<'static, Result<Bytes, VaultError>>;
 /// Manifests and configurations are small; what is larger is none.
 const JSON: u64 = 64 * 1024 * 1024;
 
-/// What of a vault is sealed in the store.
+/// The credentials and keys that a vault is opened with.
 #[derive(Clone, Default)]
 pub struct VaultSecrets {
     /// The secret half of the access key; a bucket needs it.
     pub secret_access_key: Option<SecretString>,
+    /// The session token of a temporary access key.
+    pub session_token: Option<SecretString>,
+    /// The process's own credentials, for a bucket without an access key. The default permits no bucket.
+    pub aws_chain: AwsChain,
     /// The age identity, `AGE-SECRET-KEY-1…`; nothing that is encrypted can be read without.
     pub identity: Option<SecretString>,
 }
@@ -84,12 +88,25 @@ impl Vault {
     pub fn open(place: &VaultPlace, recipient: Option<&str>, secrets: &VaultSecrets) -> Result<Self, VaultError> {
         let place = match place {
             VaultPlace::Local { directory } => Place::Local(Folder(Path::new(directory).into())),
-            VaultPlace::S3 { endpoint, region, bucket, prefix, access_key_id } => {
-                let Some(secret_access_key) = &secrets.secret_access_key else {
-                    let what = "Give the secret half of the access key".to_owned();
-                    return Err(VaultError::Setting { field: "secret_access_key", what });
+            VaultPlace::S3 {
+                endpoint,
+                region,
+                bucket,
+                prefix,
+                access_key_id,
+                credentials,
+                ca_certificate,
+                checksums,
+            } => {
+                let endpoint = endpoint.trim().trim_end_matches('/');
+                let provider = match credentials {
+                    S3Credentials::AccessKey => s3::access_key(access_key_id, secrets)?,
+                    S3Credentials::AwsChain => secrets.aws_chain.provider_for(endpoint, region, bucket)?,
                 };
-                let settings = s3::Settings { endpoint, region, bucket, prefix, access_key_id, secret_access_key };
+                // Some S3-compatible stores reject checksum headers, so only AWS gets them by default.
+                let (checksums, credentials) = (*checksums || place.is_aws(), *credentials);
+                let settings =
+                    s3::Settings { endpoint, region, bucket, prefix, credentials, provider, ca_certificate, checksums };
                 Place::S3(Bucket::new(&settings)?)
             }
         };

@@ -2,6 +2,9 @@
 //! Invariant: nothing here is shared between tests; each has a folder and a server of its own (`support`).
 
 #[cfg(test)]
+#[path = "it/aws_chain.rs"]
+mod aws_chain;
+#[cfg(test)]
 #[path = "it/crash.rs"]
 mod crash;
 #[cfg(test)]

@@ -5,7 +5,7 @@ use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_cluster_returns_from_a_restore_whose_files_are_in_the_legacy_directory() {
-    let mut cluster = Cluster::of(1).await;
+    let cluster = Cluster::of(1).await;
     let params = cluster.damaged().await;
     cluster.run_and_open("restore_in_place", params).await;
     cluster.healthy(1).await;

@@ -130,6 +130,9 @@ mod tests {
             bucket: "b".into(),
             prefix: String::new(),
             access_key_id: "k".into(),
+            credentials: Default::default(),
+            ca_certificate: String::new(),
+            checksums: false,
         };
         vault.recipient = None;
         assert_eq!(warning(&vault), "");

@@ -32,12 +32,15 @@ fn place(address: SocketAddr, prefix: &str) -> VaultPlace {
         bucket: BUCKET.into(),
         prefix: prefix.into(),
         access_key_id: ID.into(),
+        credentials: Default::default(),
+        ca_certificate: String::new(),
+        checksums: false,
     }
 }
 
 async fn made(stage: &Stage, name: &str, place: VaultPlace, secret: &str) -> Result<Vault, Problem> {
     let new = NewVault { name: name.into(), place, budget: None, recipient: None };
-    let secrets = NewVaultSecrets { secret_access_key: Some(secret.into()), identity: None };
+    let secrets = NewVaultSecrets { secret_access_key: Some(secret.into()), ..Default::default() };
     stage.console.create_vault(&stage.manage().await, new, secrets).await.map_err(Problem::from)
 }
 

@@ -26,12 +26,45 @@ pub enum VaultPlace {
         /// What all objects' names start with.
         #[serde(default)]
         prefix: String,
-        /// Id of the access key; its secret half is sealed.
+        /// Access key ID. Leave it empty with the AWS credential chain.
+        #[serde(default)]
+        #[cfg_attr(feature = "openapi", schema(required = true))]
         access_key_id: String,
+        /// Source of the credentials.
+        #[serde(default)]
+        credentials: S3Credentials,
+        /// CA certificates (PEM) to trust for the endpoint, in addition to the system's.
+        #[serde(default)]
+        ca_certificate: String,
+        /// Send SHA-256 checksum headers with uploads, which Object Lock requires. AWS always gets them.
+        #[serde(default)]
+        checksums: bool,
     },
 }
 
+/// Source of the credentials for a bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum S3Credentials {
+    /// A stored access key, with an optional session token.
+    #[default]
+    AccessKey,
+    /// The AWS credential chain of the console's process. The setting `aws_credential_buckets` must list the bucket.
+    AwsChain,
+}
+
 impl VaultPlace {
+    /// Whether this is a bucket at AWS itself.
+    pub fn is_aws(&self) -> bool {
+        matches!(self, Self::S3 { endpoint, .. } if store(endpoint).is_empty())
+    }
+
+    /// Whether this is a bucket that uses the AWS credential chain.
+    pub fn uses_aws_chain(&self) -> bool {
+        matches!(self, Self::S3 { credentials: S3Credentials::AwsChain, .. })
+    }
+
     /// The field at which this place and another are one, or one within the other, so that each would take what is the other's for
     /// its own; none if they are apart. Folders are compared as they are given: whoever knows the disk gives them without links.
     pub fn meets(&self, other: &Self) -> Option<&'static str> {
@@ -126,15 +159,23 @@ impl NewVault {
                     at("directory", "Give an absolute path without '..'");
                 }
             }
-            VaultPlace::S3 { endpoint, bucket, access_key_id, .. } => {
+            VaultPlace::S3 { endpoint, bucket, access_key_id, credentials, ca_certificate, .. } => {
                 if !endpoint.is_empty() && !endpoint.starts_with("https://") && !endpoint.starts_with("http://") {
                     at("endpoint", "Give a URL that starts with https://");
                 }
                 if bucket.is_empty() || bucket.contains('/') {
                     at("bucket", "Give the bucket's name");
                 }
-                if access_key_id.is_empty() {
-                    at("access_key_id", "Give the id of an access key");
+                match (credentials, access_key_id.is_empty()) {
+                    (S3Credentials::AccessKey, true) => at("access_key_id", "Enter an access key ID"),
+                    (S3Credentials::AwsChain, false) => {
+                        at("access_key_id", "Leave the access key ID empty to use the AWS credential chain");
+                    }
+                    _ => {}
+                }
+                // Every user who can list backup storage can read this field.
+                if ca_certificate.contains("PRIVATE KEY") {
+                    at("ca_certificate", "Remove the private key. Only the CA certificate is needed.");
                 }
             }
         }
@@ -161,6 +202,9 @@ mod tests {
             bucket: bucket.into(),
             prefix: prefix.into(),
             access_key_id: "key".into(),
+            credentials: Default::default(),
+            ca_certificate: String::new(),
+            checksums: false,
         };
         for (one, other) in [("/srv/a", "/srv/a/"), ("/srv//a", "/srv/a/b"), ("/srv/a/./b", "/srv/a")] {
             assert_eq!(local(one).meets(&local(other)), Some("directory"), "{one} {other}");

@@ -3,6 +3,7 @@
 
 use crate::error::VaultError;
 use object_store::{Error, client::HttpError};
+use quorate_domain::snapshots::S3Credentials;
 use std::error::Error as _;
 
 /// Codes of S3 and of those who speak it: MinIO's begin with X.
@@ -27,12 +28,24 @@ pub(crate) struct Asked<'a> {
     pub(crate) bucket: &'a str,
     pub(crate) name: &'a str,
     pub(crate) doing: &'a str,
+    pub(crate) credentials: S3Credentials,
 }
 
 /// The failure in the operator's words.
 pub(crate) fn classify(error: &Error, asked: Asked<'_>) -> VaultError {
+    let mut sources = std::iter::successors(error.source(), |&inner| inner.source());
+    if let Some(from_provider) = sources.find_map(|inner| inner.downcast_ref::<VaultError>()) {
+        return from_provider.clone();
+    }
     let place = asked.place.to_owned();
     let text = chain(error);
+    if text.contains("UnknownIssuer") {
+        let what = format!(
+            "The TLS certificate of {} is signed by an unknown CA (UnknownIssuer). Add that CA's certificate.",
+            asked.endpoint
+        );
+        return VaultError::Setting { field: "ca_certificate", what };
+    }
     let code = between(&text, "<Code>", "</Code>").unwrap_or_default();
     let message = between(&text, "<Message>", "</Message>").unwrap_or_default();
     let said = [code, message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
@@ -58,7 +71,11 @@ pub(crate) fn classify(error: &Error, asked: Asked<'_>) -> VaultError {
             place,
             detail: "it gave the unfinished upload up; a rule of the bucket may remove those too early".into(),
         },
-        _ if SECRET.contains(&code) => VaultError::Credentials { place },
+        _ if SECRET.contains(&code) => rejected(asked, code),
+        "InvalidRequest" | "MissingContentMD5" if message.to_ascii_lowercase().contains("content-md5") => {
+            let what = format!("{place} requires upload checksums ({}). Enable them.", short(&said));
+            VaultError::Setting { field: "checksums", what }
+        }
         _ if FULL.contains(&code) => VaultError::Full { place, detail: said },
         _ if REGION.contains(&code) || text.contains("incorrectly configured region") => VaultError::Setting {
             field: "region",
@@ -69,11 +86,27 @@ pub(crate) fn classify(error: &Error, asked: Asked<'_>) -> VaultError {
     }
 }
 
+/// The store rejected the credentials with this error code.
+fn rejected(asked: Asked<'_>, code: &str) -> VaultError {
+    let place = asked.place.to_owned();
+    match asked.credentials {
+        S3Credentials::AwsChain => VaultError::Chain {
+            detail: format!("{} rejected the credentials ({code}). Check the console's AWS identity.", asked.endpoint),
+            transient: false,
+        },
+        S3Credentials::AccessKey if code.ends_with("Token") => VaultError::Setting {
+            field: "session_token",
+            what: format!("{place} rejected the session token ({code}). Enter a new access key and token."),
+        },
+        S3Credentials::AccessKey => VaultError::Credentials { place },
+    }
+}
+
 fn by_kind(error: &Error, asked: Asked<'_>, said: &str) -> VaultError {
     let place = asked.place.to_owned();
     match error {
         Error::NotFound { .. } => VaultError::NotThere { name: asked.name.to_owned() },
-        Error::Unauthenticated { .. } => VaultError::Credentials { place },
+        Error::Unauthenticated { .. } => rejected(asked, "401"),
         Error::PermissionDenied { .. } => VaultError::Denied {
             place,
             what: format!(
@@ -143,6 +176,7 @@ mod tests {
         bucket: "b",
         name: "a.db",
         doing: "write",
+        credentials: S3Credentials::AccessKey,
     };
 
     fn answered(code: &str) -> VaultError {

@@ -24,7 +24,7 @@ pub(crate) fn local(path: &Path) -> Vault {
 pub(crate) fn sealed(path: &Path, recipient: Option<&str>, identity: Option<&str>) -> Result<Vault, VaultError> {
     let place = VaultPlace::Local { directory: path.display().to_string() };
     let identity = identity.map(|text| SecretString::from(text.to_owned()));
-    Vault::open(&place, recipient, &VaultSecrets { secret_access_key: None, identity })
+    Vault::open(&place, recipient, &VaultSecrets { identity, ..Default::default() })
 }
 
 /// Bytes that do not repeat soon, the same every time.
@@ -82,10 +82,14 @@ pub(crate) fn vault_of(
         bucket: bucket.to_owned(),
         prefix: "console/one".to_owned(),
         access_key_id: id.to_owned(),
+        credentials: Default::default(),
+        ca_certificate: String::new(),
+        checksums: false,
     };
     let secrets = VaultSecrets {
         secret_access_key: Some(secret.to_owned().into()),
         identity: recipient.map(|(_, identity)| identity.to_owned().into()),
+        ..Default::default()
     };
     Vault::open(&place, recipient.map(|(recipient, _)| recipient), &secrets)
 }

@@ -1,0 +1,41 @@
+//! The secret access key and its session token. A token is valid only with the key that it was issued for, so both are replaced
+//! together and stored as one secret, separated by a line break.
+
+use super::NewVaultSecrets;
+use quorate_domain::{Problem, snapshots::VaultPlace};
+use secrecy::{ExposeSecret, SecretString};
+
+impl NewVaultSecrets {
+    /// Checks the secrets for `place`, and moves the session token into `secret_access_key`, as it is stored.
+    pub(super) fn for_storage(mut self, place: &VaultPlace) -> Result<Self, Problem> {
+        let token = self.session_token.take();
+        let (key, token) = (text(self.secret_access_key.as_ref()), text(token.as_ref()));
+        if key.contains('\n') {
+            return Err(Problem::field("secret_access_key", "The secret access key contains a line break"));
+        }
+        if key.is_empty() && !token.is_empty() {
+            return Err(Problem::field("session_token", "Enter the secret access key that belongs to this token too"));
+        }
+        if place.uses_aws_chain() {
+            if !key.is_empty() {
+                let advice = "Leave the secret access key empty to use the AWS credential chain";
+                return Err(Problem::field("secret_access_key", advice));
+            }
+            // An empty secret deletes the stored one.
+            self.secret_access_key = Some("".into());
+        } else if !token.is_empty() {
+            self.secret_access_key = Some(format!("{key}\n{token}").into());
+        }
+        Ok(self)
+    }
+}
+
+fn text(secret: Option<&SecretString>) -> &str {
+    secret.map_or("", |secret| secret.expose_secret().trim())
+}
+
+/// The secret access key and the session token in a stored secret.
+pub(super) fn split(stored: Option<&SecretString>) -> (Option<SecretString>, Option<SecretString>) {
+    let mut parts = stored.into_iter().flat_map(|stored| stored.expose_secret().lines()).map(SecretString::from);
+    (parts.next(), parts.next())
+}
