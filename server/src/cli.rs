@@ -118,6 +118,9 @@ struct Serve {
     /// Patroni namespace to search in clusters with more than 10,000 keys, in addition to /service/; repeatable
     #[arg(long, env = "QUORATE_PATRONI_NAMESPACE", value_name = "PREFIX", value_delimiter = ',')]
     patroni_namespace: Vec<String>,
+    /// A bucket that may use the AWS credentials of this process: BUCKET at AWS, or ENDPOINT/BUCKET; may be given several times
+    #[arg(long, env = "QUORATE_AWS_CREDENTIAL_BUCKETS", value_name = "BUCKET", value_delimiter = ',')]
+    aws_credential_buckets: Vec<String>,
     #[command(flatten)]
     tls: Tls,
     #[command(flatten)]
@@ -189,6 +192,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         overrides.trusted_proxy.clone_from(&serve.trusted_proxy);
         overrides.etcd_download_url.clone_from(&serve.etcd_download_url);
         overrides.patroni_namespace.clone_from(&serve.patroni_namespace);
+        overrides.aws_credential_buckets.clone_from(&serve.aws_credential_buckets);
         overrides.tls_cert.clone_from(&serve.tls.tls_cert);
         overrides.tls_key.clone_from(&serve.tls.tls_key);
         overrides.tls_self_signed = serve.tls.tls_self_signed;
