@@ -6,6 +6,8 @@ use std::{path::PathBuf, time::Duration};
 /// Where upstream keeps its releases, unless an install or the settings name another place.
 pub use quorate_remote::releases::OFFICIAL_BASE as UPSTREAM_RELEASES;
 
+pub use quorate_vault::AwsChain;
+
 /// The console's settings.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -13,6 +15,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Base of the download URL unless an install names another.
     pub etcd_download_url: String,
+    /// Patroni namespaces to search in addition to the default one.
+    pub patroni_namespaces: Vec<String>,
     /// The console's version, shown and compared by open tabs.
     pub version: String,
     /// Ends the process right after this many log entries of operations: the crash tests' way to die at an exact
@@ -28,6 +32,8 @@ pub struct Config {
     pub key_history_wait: Duration,
     /// Where audit rows are sent to.
     pub audit_sinks: Vec<AuditSink>,
+    /// The process's AWS credentials, and the buckets that may use them.
+    pub aws_chain: AwsChain,
 }
 
 impl Config {
@@ -36,6 +42,7 @@ impl Config {
         Self {
             data_dir,
             etcd_download_url: UPSTREAM_RELEASES.into(),
+            patroni_namespaces: Vec::new(),
             version: env!("CARGO_PKG_VERSION").into(),
             abort_after_log_entries: None,
             key_index_bytes: 256 << 20,
@@ -43,6 +50,7 @@ impl Config {
             key_files_bytes: 1 << 30,
             key_history_wait: Duration::from_secs(3),
             audit_sinks: Vec::new(),
+            aws_chain: AwsChain::default(),
         }
     }
 

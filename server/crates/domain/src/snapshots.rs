@@ -22,7 +22,7 @@ pub use survivors::{
     LogEnd, LogPosition, MembershipDifference, Presence, Remains, Survivor, Survivors, WayOut, comes_back, rank,
     ways_out,
 };
-pub use vault::{NewVault, Vault, VaultPlace};
+pub use vault::{NewVault, S3Credentials, Vault, VaultPlace};
 
 use crate::{
     ids::{ClusterId, DrillId, HostId, OperationId, ScheduleId, SnapshotId, VaultId},

@@ -119,10 +119,27 @@ async fn what_the_manual_says_runs_the_console_on_a_host_of_its_own() {
     assert_eq!(key, "root 600\nroot 600\n");
     assert_eq!(lab.exec(host, owners).await, "");
 
+    // systemd before version 247 ignores LoadCredential. The manual then gives the key to the service user.
+    let old_systemd = "sed -i /^LoadCredential=/d /etc/systemd/system/quorate.service && systemctl daemon-reload";
+    let chown = "chown quorate /etc/quorate/master.key";
+    assert!(include_str!("../../../../docs/installation.md").contains(chown));
+    lab.exec(host, &format!("{old_systemd} && {chown} && systemctl stop quorate")).await;
+    lab.exec(host, &format!("{} && systemctl start quorate", cli("secrets rotate"))).await;
+    ready().await;
+
     // Killed, it comes back; stopped, it is gone.
     lab.exec(host, "systemctl kill --signal=KILL quorate").await;
     ready().await;
     let journal = lab.exec(host, "journalctl -u quorate --no-pager -o cat").await;
     assert!(journal.contains("serving this certificate") && !journal.contains("panicked"), "{journal}");
     lab.exec(host, "systemctl stop quorate && ! systemctl is-active quorate").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_system_call_filter_allows_lowering_the_priority() {
+    let lab = Lab::lease(1).await;
+    let filter = include_str!("../../../quorate.service").lines().filter(|line| line.starts_with("SystemCall"));
+    let properties: String = filter.map(|line| format!(" --property='{line}'")).collect();
+    let run = format!("systemd-run --quiet --wait --pipe --uid=nobody{properties} nice -n 10 nice");
+    assert_eq!(lab.exec(&lab.hosts()[0], &run).await.trim(), "10");
 }

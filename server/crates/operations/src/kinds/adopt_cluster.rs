@@ -13,7 +13,7 @@ use crate::{
 };
 use look::{Found, Member};
 use quorate_domain::{
-    adopt::{AdoptParams, check_endpoint},
+    adopt::AdoptParams,
     cluster::{ClusterMemberRecord, Layout, Reach, Scheme},
     operation::OperationKind,
     plan::{Check, Verdict},
@@ -41,7 +41,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
 }
 
 fn compose(params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
-    let scheme = check_endpoint(&params.endpoint).map_err(|why| PlanError::field("endpoint", why))?;
+    let scheme = if params.endpoint.starts_with("https:") { Scheme::Https } else { Scheme::Http };
     let version = &found.status.status.version;
     let version: Version = version
         .parse()

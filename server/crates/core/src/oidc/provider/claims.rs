@@ -32,6 +32,8 @@ pub(crate) struct Proved {
     pub(crate) names: Vec<String>,
     /// The groups; none when no claim named any.
     pub(crate) groups: Option<Vec<String>>,
+    /// The provider does not support `auth_time`, so the token does not show that the user logged in just now.
+    pub(crate) login_time_unavailable: bool,
 }
 
 impl Proved {
@@ -48,12 +50,17 @@ impl Proved {
         if claims.authorized_party().is_some_and(|party| party.as_str() != settings.client_id) {
             return Err(Refusal::token("it was given to another client (azp)"));
         }
+        let shared = claims.audiences().iter().any(|audience| audience.as_str() != settings.client_id);
+        if shared && claims.authorized_party().is_none() {
+            return Err(Refusal::token("the ID token has several audiences (aud) but no authorized party"));
+        }
         let all = serde_json::to_value(claims).unwrap_or_default();
         let early = all.get("nbf").and_then(Value::as_i64).is_some_and(|from| from > (now.0 + LEEWAY_MILLIS) / 1000);
         if early {
             return Err(Refusal::token("it is not valid yet; compare the clocks of the provider and of this console"));
         }
-        let mut proved = Self { issuer: issuer.to_owned(), subject, names: Vec::new(), groups: None };
+        let mut proved =
+            Self { issuer: issuer.to_owned(), subject, names: Vec::new(), groups: None, login_time_unavailable: false };
         proved.add(Some(all), settings);
         Ok(proved)
     }
@@ -77,6 +84,10 @@ fn groups(claims: &Value, name: &str) -> Option<Vec<String>> {
     match find(claims, name)? {
         Value::String(one) => Some(vec![one.clone()]),
         Value::Array(all) => Some(all.iter().filter_map(Value::as_str).take(GROUPS_MAX).map(str::to_owned).collect()),
+        // Zitadel maps each role to the organizations that granted it.
+        Value::Object(all) if !all.is_empty() && all.values().all(Value::is_object) => {
+            Some(all.keys().take(GROUPS_MAX).cloned().collect())
+        }
         _ => None,
     }
 }
