@@ -46,14 +46,14 @@ mod prelude {
     /// The service layer and the caller's permit for `A` with a snapshot.
     pub(super) async fn permitted_snapshot<A: Act>(id: &SnapshotId) -> Result<(Console, Permit<A>), AppError> {
         let (console, actor) = caller()?;
-        let permit = console.permit_snapshot::<A>(&actor, id).await?;
+        let permit = console.auth.permit_snapshot::<A>(&actor, id).await?;
         Ok((console, permit))
     }
 
     /// The service layer and the caller's permit for `A` in `scope`.
     pub(super) async fn permitted_in<A: Act>(scope: Scope) -> Result<(Console, Permit<A>), AppError> {
         let (console, actor) = caller()?;
-        let permit = console.permit::<A>(&actor, scope).await?;
+        let permit = console.auth.permit::<A>(&actor, scope).await?;
         Ok((console, permit))
     }
 }

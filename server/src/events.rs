@@ -83,21 +83,21 @@ pub async fn tab(
 ) -> Result<Response, ApiProblem> {
     let actor = actor.known()?;
     let session = session.ok_or_else(session::not_logged_in)?;
-    let permit = state.console.permit::<act::ViewClusters>(&actor, Scope::Global).await?;
-    let mut live = state.console.live(&permit, state.stop.child_token())?;
+    let permit = state.console.auth.permit::<act::ViewClusters>(&actor, Scope::Global).await?;
+    let mut live = state.console.clusters.subscribe(&permit, state.stop.child_token())?;
     if let Some(operation) = query.operation {
-        let permit = state.console.permit_operation::<act::ViewOperations>(&actor, &operation).await?;
+        let permit = state.console.auth.permit_operation::<act::ViewOperations>(&actor, &operation).await?;
         let after = last_event_id(&headers).unwrap_or(query.after);
-        state.console.follow_output(&permit, &mut live, operation, after).await?;
+        state.console.clusters.follow_output(&permit, &mut live, operation, after).await?;
     }
     if let Some(cluster) = query.journals {
-        let permit = state.console.permit::<act::CheckHosts>(&actor, Scope::Cluster(cluster)).await?;
-        state.console.follow_journals(&permit, &mut live).await?;
+        let permit = state.console.auth.permit::<act::CheckHosts>(&actor, Scope::Cluster(cluster)).await?;
+        state.console.clusters.follow_journals(&permit, &mut live).await?;
     }
     if let Some(cluster) = query.keys {
         let scope = Scope::Keys(cluster.clone(), query.key_prefix.0.clone());
-        match state.console.permit::<act::ReadValues>(&actor, scope).await {
-            Ok(permit) => state.console.follow_keys(&permit, &mut live).await?,
+        match state.console.auth.permit::<act::ReadValues>(&actor, scope).await {
+            Ok(permit) => state.console.keys.follow_keys(&permit, &mut live).await?,
             // It hears of all else as before: a tab without a stream would ask for ever.
             Err(refused) => live.read_along(no_keys(cluster, query.key_prefix, refused)),
         }
@@ -137,13 +137,13 @@ pub async fn operation_stream(
 ) -> Result<Response, ApiProblem> {
     let (console, actor) = (&state.console, &caller.0);
     let clusters = caller.permit::<act::ViewClusters>(console).await?;
-    let permit = console.permit_operation::<act::ViewOperations>(actor, &operation).await?;
+    let permit = console.auth.permit_operation::<act::ViewOperations>(actor, &operation).await?;
     // First listen, then look, so that nothing falls in between.
-    let mut live = console.live(&clusters, state.stop.child_token())?;
-    let detail = console.operation(&permit, &operation).await?;
+    let mut live = console.clusters.subscribe(&clusters, state.stop.child_token())?;
+    let detail = console.operations.operation(&permit, &operation).await?;
     let ended = !detail.summary.state.unfinished();
     if !ended {
-        console.follow_output(&permit, &mut live, operation.clone(), after).await?;
+        console.clusters.follow_output(&permit, &mut live, operation.clone(), after).await?;
     }
     let mut follow = Follow::new(live, actor, token_guard(console, actor, headers), state.clone());
     follow.about = About::Operation(operation.clone());
@@ -165,9 +165,9 @@ pub async fn key_stream(
 ) -> Result<Response, ApiProblem> {
     let (console, actor) = (&state.console, &caller.0);
     let clusters = caller.permit::<act::ViewClusters>(console).await?;
-    let permit = console.permit::<act::ReadValues>(actor, Scope::Keys(cluster, prefix.0)).await?;
-    let mut live = console.live(&clusters, state.stop.child_token())?;
-    console.follow_keys(&permit, &mut live).await?;
+    let permit = console.auth.permit::<act::ReadValues>(actor, Scope::Keys(cluster, prefix.0)).await?;
+    let mut live = console.clusters.subscribe(&clusters, state.stop.child_token())?;
+    console.keys.follow_keys(&permit, &mut live).await?;
     let mut follow = Follow::new(live, actor, token_guard(console, actor, headers), state.clone());
     follow.about = About::Keys;
     Ok(answer(follow))
@@ -180,7 +180,7 @@ fn token_guard(console: &Console, actor: &Actor, headers: &HeaderMap) -> Guard {
     let (console, then) = (console.clone(), actor.clone());
     Arc::new(move || {
         let (console, token, then) = (console.clone(), token.clone().unwrap_or_default(), then.clone());
-        Box::pin(async move { console.token_changed(&token, &then).await.unwrap_or_default() })
+        Box::pin(async move { console.auth.token_changed(&token, &then).await.unwrap_or_default() })
     })
 }
 
@@ -193,7 +193,7 @@ async fn replay(
 ) -> Result<VecDeque<LiveMessage>, ApiProblem> {
     let mut messages = VecDeque::new();
     loop {
-        let lines = console.output(permit, operation, after).await?;
+        let lines = console.operations.output(permit, operation, after).await?;
         let Some(last) = lines.last() else { return Ok(messages) };
         after = last.seq;
         messages.push_back(LiveMessage::Output { operation: operation.clone(), lines });

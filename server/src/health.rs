@@ -41,7 +41,7 @@ pub async fn metrics(State(state): State<AppState>, request: Request) -> Result<
         None
     } else {
         let actor = caller::bearer(&state, &headers, &source).await?;
-        Some(state.console.permit::<act::ViewClusters>(&actor, Scope::Global).await?)
+        Some(state.console.auth.permit::<act::ViewClusters>(&actor, Scope::Global).await?)
     };
     let own = recorder().map(PrometheusHandle::render);
     let own = own.ok_or_else(|| Problem::new(ProblemKind::Unavailable, "Metrics are not recorded"))?;

@@ -255,7 +255,7 @@ fn dress(
     let failed = |source| StartError::System { what: "the listener has no address", source };
     let url = settings.public_url();
     let Some(certificates) = certificates(settings)? else {
-        console.note_serving(Serving { url: url.to_string(), certificate: None });
+        console.auth.note_serving(Serving { url: url.to_string(), certificate: None });
         return tls::Listener::plain(listener).map_err(failed);
     };
     let config = certificates.config()?;

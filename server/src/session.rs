@@ -20,7 +20,8 @@ use axum::{
 use http::header;
 use jar::{Jar, Kept};
 use quorate_core::{
-    Console, Halfway, KnownBrowser, LoggedIn, OidcAttempt, actor::Actor, error::CoreError, sessions::browser_words,
+    Console, Halfway, KnownBrowser, LoggedIn, OidcAttempt, actor::Actor, auth::sessions::browser_words,
+    error::CoreError,
 };
 use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId};
 use serde::{Deserialize, Serialize};
@@ -164,12 +165,12 @@ async fn actor_of(console: &Console, login: &Login, source: &str) -> Result<Opti
     if console.now() >= login.born.plus_millis(ABSOLUTE_MILLIS) {
         return Ok(None);
     }
-    console.actor_for_session(&login.user, login.auth_epoch, login.reauthenticated_until, source).await
+    console.auth.actor_for_session(&login.user, login.auth_epoch, login.reauthenticated_until, source).await
 }
 
 /// Whether the session that a stream was opened with is still good, whatever its id is by now, and its user may what `then` says.
 pub async fn still_good(console: &Console, session: &SessionId, then: &Actor) -> Result<bool, CoreError> {
-    let Some(data) = console.listed_session(session).await? else { return Ok(false) };
+    let Some(data) = console.auth.listed_session(session).await? else { return Ok(false) };
     match store::login_in(&data) {
         Some(login) => {
             let now = actor_of(console, &login, &then.source).await?;
@@ -227,7 +228,7 @@ impl Port {
     /// The storage failed.
     pub async fn known(&self) -> Result<Option<KnownBrowser>, Problem> {
         let Some(text) = self.jar.text(Kept::Known) else { return Ok(None) };
-        Ok(self.console.known_browser(&text).await?)
+        Ok(self.console.auth.known_browser(&text).await?)
     }
 
     /// Why the last login through a provider failed.
@@ -293,7 +294,7 @@ impl Port {
     /// The storage failed.
     pub async fn begin(&self, who: LoggedIn) -> Result<(), Problem> {
         let now = self.console.now();
-        let known = self.console.remember_browser(&who).await?;
+        let known = self.console.auth.remember_browser(&who).await?;
         let LoggedIn { user, auth_epoch } = who;
         let (source, browser) = (self.source.clone(), self.browser.clone());
         let (listed, reauthenticated_until) = (store::new_listed(), None);

@@ -55,13 +55,13 @@ enum Step {
 }
 
 async fn step(console: &Console, spent: bool) -> Result<Step, CoreError> {
-    if !console.setup_needed().await? {
+    if !console.auth.setup_needed().await? {
         return Ok(Step::SetUp);
     }
     if !spent {
         return Ok(Step::Wait);
     }
-    Ok(console.issue_setup_code().await?.map_or(Step::SetUp, Step::Show))
+    Ok(console.auth.issue_setup_code().await?.map_or(Step::SetUp, Step::Show))
 }
 
 fn show(url: &PublicUrl, code: &OneTimeCode, path: &Path) {

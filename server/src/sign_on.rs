@@ -25,7 +25,7 @@ pub const START: &str = "/login/oidc";
 /// Where somebody who is logged in begins to prove it anew. Other sites cannot send there (`http::csrf`).
 pub const AGAIN: &str = "/login/oidc/again";
 /// Where the provider sends people back to.
-pub const CALLBACK: &str = quorate_core::oidc::CALLBACK;
+pub const CALLBACK: &str = quorate_core::auth::oidc::CALLBACK;
 
 /// The page that says that somebody was proved anew, or why not.
 const PROVED: &str = "/login/again";
@@ -71,7 +71,7 @@ async fn again(State(state): State<AppState>, parts: Parts) -> Response {
 async fn begin(state: &AppState, parts: &Parts, again: Option<&Actor>, next: &str) -> Response {
     let Some(port) = Port::of(parts, state.console.clone()) else { return no_session() };
     let begun = async {
-        let begun = state.console.begin_oidc(again, next, &source_in(&parts.extensions)).await?;
+        let begun = state.console.auth.begin_oidc(again, next, &source_in(&parts.extensions)).await?;
         port.begin_attempt(&begun.attempt).await?;
         Ok::<_, Problem>(begun.url)
     };
@@ -91,7 +91,8 @@ async fn callback(State(state): State<AppState>, Query(answer): Query<OidcAnswer
     let again = attempt.as_ref().is_some_and(OidcAttempt::is_again);
     let actor = actor(&parts);
     let ended = async {
-        let arrived = state.console.finish_oidc(attempt, answer, actor.as_ref(), &source_in(&parts.extensions)).await?;
+        let arrived =
+            state.console.auth.finish_oidc(attempt, answer, actor.as_ref(), &source_in(&parts.extensions)).await?;
         Ok::<_, Problem>(match arrived {
             Arrived::Entered(entered) => {
                 let to = after_login(entered.step(), &next);

@@ -33,7 +33,7 @@ impl AppState {
         if self.set_up.load(Ordering::Relaxed) {
             return true;
         }
-        let known = match self.console.setup_needed().await {
+        let known = match self.console.auth.setup_needed().await {
             Ok(needed) => !needed,
             // A page that cannot read the database says so itself; it is not the set-up that is missing.
             Err(_) => return true,

@@ -153,7 +153,7 @@ impl Certificates {
 
     /// Says what is served from now on.
     pub fn announce(&self, console: &Console, url: &PublicUrl) {
-        console.note_serving(self.serving(url, ""));
+        console.auth.note_serving(self.serving(url, ""));
         self.say(console);
     }
 
@@ -190,7 +190,7 @@ impl Certificates {
                         why
                     }
                 };
-                console.note_serving(self.serving(&url, &problem));
+                console.auth.note_serving(self.serving(&url, &problem));
             }
             if said.elapsed() >= REMIND {
                 said = tokio::time::Instant::now();

@@ -52,8 +52,8 @@ async fn journals(
     Extension(actor): Extension<SessionActor>,
     Id(id): Id<ClusterId>,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.permit::<act::CheckHosts>(&actor.known()?, Scope::Cluster(id)).await?;
-    let journals = state.console.journals(&permit, None, None, LINES).await?;
+    let permit = state.console.auth.permit::<act::CheckHosts>(&actor.known()?, Scope::Cluster(id)).await?;
+    let journals = state.console.clusters.journals(&permit, None, None, LINES).await?;
     let headers = [
         (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"etcd-journal.log\""),

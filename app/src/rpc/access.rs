@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// Whether the console waits for its first admin.
 #[server(prefix = "/rpc", endpoint = "setup_needed", protocol = Wire)]
 pub(crate) async fn setup_needed() -> Result<bool, AppError> {
-    Ok(request()?.console.setup_needed().await?)
+    Ok(request()?.console.auth.setup_needed().await?)
 }
 
 /// Who is logged in; none when the session ended.
@@ -40,7 +40,7 @@ pub(crate) struct LoginOffer {
 #[server(prefix = "/rpc", endpoint = "login_offer", protocol = Wire)]
 pub(crate) async fn other_ways() -> Result<LoginOffer, AppError> {
     let context = request()?;
-    let offer = context.console.login_offer().await?;
+    let offer = context.console.auth.login_offer().await?;
     let admins_only = offer.as_ref().is_some_and(|offer| offer.1 == PasswordsFor::Admins);
     Ok(LoginOffer { button: offer.map(|offer| offer.0), admins_only, refused: context.session.refused().await? })
 }
@@ -50,7 +50,7 @@ pub(crate) async fn other_ways() -> Result<LoginOffer, AppError> {
 pub(crate) async fn redeem_setup(code: SecretInput, name: String, password: SecretInput) -> Result<(), AppError> {
     let context = request()?;
     let code = code.into_secret();
-    let who = context.console.redeem_setup(&code, &name, password.into_secret(), &context.source).await?;
+    let who = context.console.auth.redeem_setup(&code, &name, password.into_secret(), &context.source).await?;
     context.session.log_in(who).await?;
     leave_form(crate::routes::ADD_HOSTS);
     Ok(())
@@ -65,7 +65,7 @@ pub(crate) async fn log_in(
 ) -> Result<LoginStep, AppError> {
     let context = request()?;
     let known = context.session.known().await?;
-    let entered = context.console.login(&name, password.into_secret(), &context.source, known.as_ref()).await?;
+    let entered = context.console.auth.login(&name, password.into_secret(), &context.source, known.as_ref()).await?;
     let step = context.enter(entered).await?;
     leave_form(&crate::routes::after_login(step, &next));
     Ok(step)
@@ -76,7 +76,7 @@ pub(crate) async fn log_in(
 pub(crate) async fn redeem_invite(code: SecretInput, password: SecretInput) -> Result<LoginStep, AppError> {
     let context = request()?;
     let code = code.into_secret();
-    let entered = context.console.redeem_invite(&code, password.into_secret(), &context.source).await?;
+    let entered = context.console.auth.redeem_invite(&code, password.into_secret(), &context.source).await?;
     let step = context.enter(entered).await?;
     leave_form(&crate::routes::after_login(step, ""));
     Ok(step)
@@ -87,7 +87,7 @@ pub(crate) async fn redeem_invite(code: SecretInput, password: SecretInput) -> R
 pub(crate) async fn log_out() -> Result<(), AppError> {
     let context = request()?;
     if let Some(actor) = &context.actor {
-        context.console.logout(actor).await?;
+        context.console.auth.logout(actor).await?;
     }
     context.session.log_out().await?;
     leave_form(crate::routes::LOGIN);
@@ -103,8 +103,8 @@ pub(crate) async fn reauthenticate(
 ) -> Result<(), AppError> {
     let (console, actor) = caller()?;
     let until = match (password.map(SecretInput::into_secret), code.map(SecretInput::into_secret)) {
-        (None, Some(code)) => console.reauthenticate_by_code(&actor, &code).await?,
-        (password, code) => console.reauthenticate(&actor, password.unwrap_or_default(), code).await?,
+        (None, Some(code)) => console.auth.reauthenticate_by_code(&actor, &code).await?,
+        (password, code) => console.auth.reauthenticate(&actor, password.unwrap_or_default(), code).await?,
     };
     request()?.session.reauthenticated(until).await?;
     Ok(())
@@ -120,6 +120,6 @@ pub(crate) async fn change_password(
 ) -> Result<LoginStep, AppError> {
     let (console, actor) = caller()?;
     let code = code.map(SecretInput::into_secret);
-    let entered = console.change_password(&actor, current.into_secret(), code, new.into_secret()).await?;
+    let entered = console.auth.change_password(&actor, current.into_secret(), code, new.into_secret()).await?;
     request()?.enter(entered).await
 }

@@ -12,7 +12,7 @@ use quorate_domain::{SessionId, users};
 #[server(prefix = "/rpc", endpoint = "finish_login", protocol = Wire)]
 pub(crate) async fn finish_login(code: SecretInput, #[server(default)] next: String) -> Result<(), AppError> {
     let context = request()?;
-    let who = context.console.finish_login(&context.halfway()?, &code.into_secret(), &context.source).await?;
+    let who = context.console.auth.finish_login(&context.halfway()?, &code.into_secret(), &context.source).await?;
     context.session.log_in(who).await?;
     leave_form(crate::routes::safe_next(&next));
     Ok(())
@@ -22,7 +22,7 @@ pub(crate) async fn finish_login(code: SecretInput, #[server(default)] next: Str
 #[server(prefix = "/rpc", endpoint = "begin_enrolment", protocol = Wire)]
 pub(crate) async fn begin_enrolment() -> Result<users::Enrolment, AppError> {
     let context = request()?;
-    Ok(context.console.enrol_halfway(&context.halfway()?).await?)
+    Ok(context.console.auth.enrol_halfway(&context.halfway()?).await?)
 }
 
 /// Makes it count and ends the login.
@@ -30,7 +30,7 @@ pub(crate) async fn begin_enrolment() -> Result<users::Enrolment, AppError> {
 pub(crate) async fn finish_enrolment(code: SecretInput) -> Result<users::RecoveryCodes, AppError> {
     let context = request()?;
     let halfway = context.halfway()?;
-    let (who, codes) = context.console.finish_enrolment(&halfway, &code.into_secret(), &context.source).await?;
+    let (who, codes) = context.console.auth.finish_enrolment(&halfway, &code.into_secret(), &context.source).await?;
     context.session.log_in(who).await?;
     Ok(codes)
 }
@@ -39,42 +39,42 @@ pub(crate) async fn finish_enrolment(code: SecretInput) -> Result<users::Recover
 #[server(prefix = "/rpc", endpoint = "second_factor", protocol = Wire)]
 pub(crate) async fn second_factor() -> Result<users::SecondFactor, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.own_second_factor(&actor).await?)
+    Ok(console.auth.own_second_factor(&actor).await?)
 }
 
 /// The own second factor to be.
 #[server(prefix = "/rpc", endpoint = "enrol", protocol = Wire)]
 pub(crate) async fn enrol() -> Result<users::Enrolment, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.enrol_own(&actor).await?)
+    Ok(console.auth.enrol_own(&actor).await?)
 }
 
 /// Makes it count by its first code.
 #[server(prefix = "/rpc", endpoint = "confirm_enrolment", protocol = Wire)]
 pub(crate) async fn confirm_enrolment(code: SecretInput) -> Result<users::RecoveryCodes, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.confirm_own(&actor, &code.into_secret()).await?)
+    Ok(console.auth.confirm_own(&actor, &code.into_secret()).await?)
 }
 
 /// Fresh recovery codes.
 #[server(prefix = "/rpc", endpoint = "renew_recovery_codes", protocol = Wire)]
 pub(crate) async fn renew_recovery_codes() -> Result<users::RecoveryCodes, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.renew_recovery_codes(&actor).await?)
+    Ok(console.auth.renew_recovery_codes(&actor).await?)
 }
 
 /// Takes the own second factor away.
 #[server(prefix = "/rpc", endpoint = "remove_second_factor", protocol = Wire)]
 pub(crate) async fn remove_second_factor() -> Result<(), AppError> {
     let (console, actor) = caller()?;
-    Ok(console.remove_own_second_factor(&actor).await?)
+    Ok(console.auth.remove_own_second_factor(&actor).await?)
 }
 
 /// The own sessions.
 #[server(prefix = "/rpc", endpoint = "own_sessions", protocol = Wire)]
 pub(crate) async fn own_sessions() -> Result<Vec<users::SessionSummary>, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.own_sessions(&actor, request()?.session.listed().as_ref()).await?)
+    Ok(console.auth.own_sessions(&actor, request()?.session.listed().as_ref()).await?)
 }
 
 /// Ends one of the own sessions, or all others.
@@ -82,8 +82,8 @@ pub(crate) async fn own_sessions() -> Result<Vec<users::SessionSummary>, AppErro
 pub(crate) async fn end_own_session(id: Option<SessionId>) -> Result<(), AppError> {
     let (console, actor) = caller()?;
     match id {
-        Some(id) => console.end_own_session(&actor, &id).await?,
-        None => _ = console.end_other_sessions(&actor, request()?.session.listed().as_ref()).await?,
+        Some(id) => console.auth.end_own_session(&actor, &id).await?,
+        None => _ = console.auth.end_other_sessions(&actor, request()?.session.listed().as_ref()).await?,
     }
     Ok(())
 }

@@ -26,31 +26,31 @@ pub(crate) struct Approved {
 #[server(prefix = "/rpc", endpoint = "approvals", protocol = Wire)]
 pub(crate) async fn approvals(cluster: Option<ClusterId>) -> Result<Vec<ApprovalRequest>, AppError> {
     let (console, permit) = permitted::<act::ViewOperations>().await?;
-    Ok(console.approvals(&permit, cluster).await?)
+    Ok(console.operations.approvals(&permit, cluster).await?)
 }
 
 /// One request in full.
 #[server(prefix = "/rpc", endpoint = "approval", protocol = Wire)]
 pub(crate) async fn approval(id: ApprovalId) -> Result<ApprovalDetail, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_approval::<act::ViewOperations>(&actor, &id).await?;
-    Ok(console.approval(&permit, &id).await?)
+    let permit = console.auth.permit_approval::<act::ViewOperations>(&actor, &id).await?;
+    Ok(console.operations.approval(&permit, &id).await?)
 }
 
 /// Whether a request's plan is still the one that was reviewed.
 #[server(prefix = "/rpc", endpoint = "check_approval", protocol = Wire)]
 pub(crate) async fn check_approval(id: ApprovalId) -> Result<bool, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_decision(&actor, &id).await?;
-    Ok(console.check_approval(&permit, &id).await?.same)
+    let permit = console.auth.permit_decision(&actor, &id).await?;
+    Ok(console.operations.check_approval(&permit, &id).await?.same)
 }
 
 /// Approves somebody else's request.
 #[server(prefix = "/rpc", endpoint = "approve", protocol = Wire)]
 pub(crate) async fn approve(id: ApprovalId, reason: String) -> Result<Approved, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_decision(&actor, &id).await?;
-    Ok(match console.approve(&permit, &id, &reason).await? {
+    let permit = console.auth.permit_decision(&actor, &id).await?;
+    Ok(match console.operations.approve(&permit, &id, &reason).await? {
         ApprovalOutcome::Started { operation } => Approved { operation: Some(operation), moved: false },
         ApprovalOutcome::SwitchedOff => Approved { operation: None, moved: false },
         ApprovalOutcome::PlanChanged { .. } => Approved { operation: None, moved: true },
@@ -61,8 +61,8 @@ pub(crate) async fn approve(id: ApprovalId, reason: String) -> Result<Approved, 
 #[server(prefix = "/rpc", endpoint = "reject", protocol = Wire)]
 pub(crate) async fn reject(id: ApprovalId, reason: String) -> Result<(), AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_decision(&actor, &id).await?;
-    console.reject(&permit, &id, &reason).await?;
+    let permit = console.auth.permit_decision(&actor, &id).await?;
+    console.operations.reject(&permit, &id, &reason).await?;
     Ok(())
 }
 
@@ -70,8 +70,8 @@ pub(crate) async fn reject(id: ApprovalId, reason: String) -> Result<(), AppErro
 #[server(prefix = "/rpc", endpoint = "withdraw", protocol = Wire)]
 pub(crate) async fn withdraw(id: ApprovalId) -> Result<(), AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_decision(&actor, &id).await?;
-    console.withdraw(&permit, &id).await?;
+    let permit = console.auth.permit_decision(&actor, &id).await?;
+    console.operations.withdraw(&permit, &id).await?;
     Ok(())
 }
 
@@ -83,5 +83,5 @@ pub(crate) async fn switch_two_persons(
     reason: String,
 ) -> Result<Option<ApprovalId>, AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(cluster)).await?;
-    Ok(console.set_two_person_rule(&permit, TwoPersonRule { on, reason }).await?.request)
+    Ok(console.operations.set_two_person_rule(&permit, TwoPersonRule { on, reason }).await?.request)
 }

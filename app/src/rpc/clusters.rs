@@ -34,25 +34,25 @@ pub(crate) struct ClusterPage {
 #[server(prefix = "/rpc", endpoint = "fleet", protocol = Wire)]
 pub(crate) async fn fleet() -> Result<Vec<ClusterView>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
-    Ok(console.fleet(&permit).await?)
+    Ok(console.clusters.fleet(&permit).await?)
 }
 
 /// One cluster with its newest events.
 #[server(prefix = "/rpc", endpoint = "cluster", protocol = Wire)]
 pub(crate) async fn cluster(id: ClusterId) -> Result<ClusterPage, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id.clone())).await?;
-    let view = console.cluster(&permit).await?;
-    let events = console.cluster_events(&permit, None, 50).await?;
-    let tasks = console.cluster_host_tasks(&permit).await?;
+    let view = console.clusters.cluster(&permit).await?;
+    let events = console.clusters.cluster_events(&permit, None, 50).await?;
+    let tasks = console.operations.cluster_host_tasks(&permit).await?;
     let (_, permit) = permitted_in::<act::ViewSnapshots>(Scope::Cluster(id)).await?;
-    Ok(ClusterPage { view, events, tasks, backups: console.backup_health(&permit).await? })
+    Ok(ClusterPage { view, events, tasks, backups: console.backups.backup_health(&permit).await? })
 }
 
 /// Older events.
 #[server(prefix = "/rpc", endpoint = "cluster_events", protocol = Wire)]
 pub(crate) async fn cluster_events(id: ClusterId, before: Option<i64>) -> Result<Vec<ClusterEvent>, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
-    Ok(console.cluster_events(&permit, before, 50).await?)
+    Ok(console.clusters.cluster_events(&permit, before, 50).await?)
 }
 
 /// Seals what a cluster that is to be adopted wants from its clients.
@@ -66,14 +66,14 @@ pub(crate) async fn keep_credentials(
 ) -> Result<SecretId, AppError> {
     let (console, permit) = permitted::<act::RunDangerous>().await?;
     let (key, password) = (key.into_secret(), password.into_secret());
-    Ok(console.keep_access(&permit, &Material { ca, certificate, key, user, password }).await?)
+    Ok(console.clusters.keep_access(&permit, &Material { ca, certificate, key, user, password }).await?)
 }
 
 /// What lies on the hosts of a cluster, read now.
 #[server(prefix = "/rpc", endpoint = "configurations", protocol = Wire)]
 pub(crate) async fn configurations(id: ClusterId) -> Result<Vec<MemberConfig>, AppError> {
     let (console, permit) = permitted_in::<act::CheckHosts>(Scope::Cluster(id)).await?;
-    Ok(console.configurations(&permit).await?)
+    Ok(console.operations.configurations(&permit).await?)
 }
 
 /// What is left of a cluster without quorum, read now; `also`: a snapshot that is a way out, whose ever it is.
@@ -81,22 +81,24 @@ pub(crate) async fn configurations(id: ClusterId) -> Result<Vec<MemberConfig>, A
 pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result<snapshots::Survivors, AppError> {
     let (console, actor) = caller()?;
     let about = serde_json::json!({ "cluster": id });
-    let permit =
-        console.permit_run(&actor, quorate_domain::operation::OperationKind::RescueCluster.name(), &about).await?;
-    Ok(console.survivors(&permit, &id, also.as_ref()).await?)
+    let permit = console
+        .operations
+        .permit_run(&actor, quorate_domain::operation::OperationKind::RescueCluster.name(), &about)
+        .await?;
+    Ok(console.operations.survivors(&permit, &id, also.as_ref()).await?)
 }
 
 /// The Patroni scopes that keep their state in a cluster, asked now.
 #[server(prefix = "/rpc", endpoint = "patroni", protocol = Wire)]
 pub(crate) async fn patroni(id: ClusterId) -> Result<Vec<PatroniScope>, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
-    Ok(console.patroni(&permit).await?)
+    Ok(console.operations.patroni(&permit).await?)
 }
 
 /// Takes a cluster out of the console; its members go on.
 #[server(prefix = "/rpc", endpoint = "forget_cluster", protocol = Wire)]
 pub(crate) async fn forget_cluster(id: ClusterId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::ForgetClusters>(Scope::Cluster(id)).await?;
-    console.forget_cluster(&permit).await?;
+    console.operations.forget_cluster(&permit).await?;
     Ok(())
 }

@@ -22,14 +22,17 @@ pub(crate) struct CopiesPage {
 #[server(prefix = "/rpc", endpoint = "console_backups", protocol = Wire)]
 pub(crate) async fn console_backups() -> Result<CopiesPage, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
-    Ok(CopiesPage { copies: console.console_backups(&permit).await?, vaults: console.vaults(&permit).await? })
+    Ok(CopiesPage {
+        copies: console.backups.console_backups(&permit).await?,
+        vaults: console.backups.vaults(&permit).await?,
+    })
 }
 
 /// Copies the database now, and waits for the end.
 #[server(prefix = "/rpc", endpoint = "back_up_console", protocol = Wire)]
 pub(crate) async fn back_up_console(vault: Option<VaultId>) -> Result<console_backup::ConsoleBackup, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
-    Ok(console.back_up_console(&permit, vault.as_ref()).await?)
+    Ok(console.backups.back_up_console(&permit, vault.as_ref()).await?)
 }
 
 /// Says when it is copied by itself.
@@ -38,5 +41,5 @@ pub(crate) async fn set_console_schedule(
     given: console_backup::NewConsoleSchedule,
 ) -> Result<console_backup::ConsoleSchedule, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
-    Ok(console.set_console_schedule(&permit, given).await?)
+    Ok(console.backups.set_console_schedule(&permit, given).await?)
 }

@@ -35,8 +35,10 @@ pub(crate) async fn whole_fleet() -> Result<FleetPage, AppError> {
     let (console, clusters) = permitted::<act::ViewClusters>().await?;
     let (_, snapshots) = permitted::<act::ViewSnapshots>().await?;
     let (_, hosts) = permitted::<act::ViewHosts>().await?;
-    let (views, backups) = (console.fleet(&clusters).await?, console.backup_healths(&snapshots).await?);
-    let (hosts, filters) = (console.host_names(&hosts).await?, console.saved_filters(&clusters).await?);
+    let (views, backups) =
+        (console.clusters.fleet(&clusters).await?, console.backups.backup_healths(&snapshots).await?);
+    let (hosts, filters) =
+        (console.clusters.host_names(&hosts).await?, console.clusters.saved_filters(&clusters).await?);
     Ok(FleetPage { views, backups, hosts, filters })
 }
 
@@ -44,21 +46,21 @@ pub(crate) async fn whole_fleet() -> Result<FleetPage, AppError> {
 #[server(prefix = "/rpc", endpoint = "trends", protocol = Wire)]
 pub(crate) async fn trends() -> Result<Vec<(ClusterId, Trend)>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
-    Ok(console.trends(&permit).await?)
+    Ok(console.clusters.trends(&permit).await?)
 }
 
 /// The last hour of one cluster.
 #[server(prefix = "/rpc", endpoint = "cluster_trend", protocol = Wire)]
 pub(crate) async fn cluster_trend(id: ClusterId) -> Result<Trend, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
-    Ok(console.trend(&permit, STEP).await?)
+    Ok(console.clusters.trend(&permit, STEP).await?)
 }
 
 /// Replaces a cluster's labels.
 #[server(prefix = "/rpc", endpoint = "set_labels", protocol = Wire)]
 pub(crate) async fn set_labels(id: ClusterId, labels: Vec<String>) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
-    console.set_labels(&permit, &labels).await?;
+    console.clusters.set_labels(&permit, &labels).await?;
     Ok(())
 }
 
@@ -74,7 +76,7 @@ pub(crate) async fn set_maintenance(
     let later = |from: Timestamp, minutes: u32| from.plus_millis(i64::from(minutes) * 60_000);
     let from = later(console.now(), in_minutes);
     let new = NewMaintenance { from: Some(from), until: later(from, for_minutes), reason };
-    console.set_maintenance(&permit, new).await?;
+    console.clusters.set_maintenance(&permit, new).await?;
     Ok(())
 }
 
@@ -82,7 +84,7 @@ pub(crate) async fn set_maintenance(
 #[server(prefix = "/rpc", endpoint = "end_maintenance", protocol = Wire)]
 pub(crate) async fn end_maintenance(id: ClusterId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
-    console.end_maintenance(&permit).await?;
+    console.clusters.end_maintenance(&permit).await?;
     Ok(())
 }
 
@@ -90,12 +92,12 @@ pub(crate) async fn end_maintenance(id: ClusterId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "save_filter", protocol = Wire)]
 pub(crate) async fn save_filter(name: String, query: String) -> Result<Vec<SavedFilter>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
-    Ok(console.save_filter(&permit, SavedFilter { name, query }).await?)
+    Ok(console.clusters.save_filter(&permit, SavedFilter { name, query }).await?)
 }
 
 /// Drops a filter; answers those that are left.
 #[server(prefix = "/rpc", endpoint = "delete_filter", protocol = Wire)]
 pub(crate) async fn delete_filter(name: String) -> Result<Vec<SavedFilter>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
-    Ok(console.delete_filter(&permit, &name).await?)
+    Ok(console.clusters.delete_filter(&permit, &name).await?)
 }

@@ -40,17 +40,18 @@ pub(crate) type Choices = (Vec<(HostId, String)>, Vec<(SshKeyId, String)>);
 #[server(prefix = "/rpc", endpoint = "hosts", protocol = Wire)]
 pub(crate) async fn hosts() -> Result<Vec<HostSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(console.listed_hosts(&permit, None).await?)
+    Ok(console.hosts.listed_hosts(&permit, None).await?)
 }
 
 /// One host with its checks.
 #[server(prefix = "/rpc", endpoint = "host", protocol = Wire)]
 pub(crate) async fn host(id: HostId) -> Result<HostPage, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    let host = console.host(&permit, &id).await?;
-    let (checks, tasks) = (console.host_checks(&permit, &id).await?, console.host_tasks(&permit, &id).await?);
-    let (ways, keys) = (console.host_names(&permit).await?, console.ssh_key_names(&permit).await?);
-    let events = console.host_events(&permit, &id, None, super::many_hosts::EVENTS).await?;
+    let host = console.hosts.host(&permit, &id).await?;
+    let (checks, tasks) =
+        (console.hosts.host_checks(&permit, &id).await?, console.operations.host_tasks(&permit, &id).await?);
+    let (ways, keys) = (console.clusters.host_names(&permit).await?, console.hosts.ssh_key_names(&permit).await?);
+    let events = console.hosts.host_events(&permit, &id, None, super::many_hosts::EVENTS).await?;
     Ok(HostPage { host, checks, tasks, events, ways, keys })
 }
 
@@ -58,7 +59,7 @@ pub(crate) async fn host(id: HostId) -> Result<HostPage, AppError> {
 #[server(prefix = "/rpc", endpoint = "host_choices", protocol = Wire)]
 pub(crate) async fn host_choices() -> Result<Choices, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok((console.host_names(&permit).await?, console.ssh_key_names(&permit).await?))
+    Ok((console.clusters.host_names(&permit).await?, console.hosts.ssh_key_names(&permit).await?))
 }
 
 /// Registers hosts; their keys are fetched in the background.
@@ -69,28 +70,28 @@ pub(crate) async fn add_hosts(
     lines: KnownHostsLines,
 ) -> Result<Vec<HostSummary>, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    Ok(console.add_hosts(&permit, hosts, sudo_password.map(SecretInput::into_secret), &lines).await?)
+    Ok(console.hosts.add_hosts(&permit, hosts, sudo_password.map(SecretInput::into_secret), &lines).await?)
 }
 
 /// Holds the hosts that wait for trust against known_hosts lines.
 #[server(prefix = "/rpc", endpoint = "paste_known_hosts", protocol = Wire)]
 pub(crate) async fn paste_known_hosts(lines: KnownHostsLines) -> Result<LinesTaken, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    Ok(console.paste_known_hosts(&permit, &lines).await?)
+    Ok(console.hosts.paste_known_hosts(&permit, &lines).await?)
 }
 
 /// The authorities that hosts are trusted by.
 #[server(prefix = "/rpc", endpoint = "host_cas", protocol = Wire)]
 pub(crate) async fn host_cas() -> Result<Vec<HostCa>, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    Ok(console.host_cas(&permit).await?)
+    Ok(console.hosts.host_cas(&permit).await?)
 }
 
 /// Trusts an authority.
 #[server(prefix = "/rpc", endpoint = "add_host_ca", protocol = Wire)]
 pub(crate) async fn add_host_ca(new: NewHostCa) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.add_host_ca(&permit, new).await?;
+    console.hosts.add_host_ca(&permit, new).await?;
     Ok(())
 }
 
@@ -98,7 +99,7 @@ pub(crate) async fn add_host_ca(new: NewHostCa) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "remove_host_ca", protocol = Wire)]
 pub(crate) async fn remove_host_ca(id: HostCaId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.remove_host_ca(&permit, &id, true).await?;
+    console.hosts.remove_host_ca(&permit, &id, true).await?;
     Ok(())
 }
 
@@ -106,7 +107,7 @@ pub(crate) async fn remove_host_ca(id: HostCaId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "fetch_host_keys", protocol = Wire)]
 pub(crate) async fn fetch_host_keys(id: HostId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.fetch_host_keys(&permit, &id).await?;
+    console.hosts.fetch_host_keys(&permit, &id).await?;
     Ok(())
 }
 
@@ -114,7 +115,7 @@ pub(crate) async fn fetch_host_keys(id: HostId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "trust_host", protocol = Wire)]
 pub(crate) async fn trust_host(id: HostId, fingerprints: Vec<String>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.trust_host(&permit, &id, fingerprints).await?;
+    console.hosts.trust_host(&permit, &id, fingerprints).await?;
     Ok(())
 }
 
@@ -132,7 +133,7 @@ pub(crate) async fn edit_host(
     let (console, permit) = permitted::<act::ManageHosts>().await?;
     let sudo_password = sudo_password.map(SecretInput::into_secret);
     let edit = quorate_core::hosts::HostEdit { name, target, jump, key, elevation, sudo_password };
-    console.edit_host(&permit, &id, edit).await?;
+    console.hosts.edit_host(&permit, &id, edit).await?;
     Ok(())
 }
 
@@ -140,7 +141,7 @@ pub(crate) async fn edit_host(
 #[server(prefix = "/rpc", endpoint = "check_host", protocol = Wire)]
 pub(crate) async fn check_host(id: HostId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::CheckHosts>().await?;
-    console.check_host(&permit, &id).await?;
+    console.hosts.check_host(&permit, &id).await?;
     Ok(())
 }
 
@@ -148,7 +149,7 @@ pub(crate) async fn check_host(id: HostId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "forget_host", protocol = Wire)]
 pub(crate) async fn forget_host(id: HostId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.forget_host(&permit, &id).await?;
+    console.hosts.forget_host(&permit, &id).await?;
     Ok(())
 }
 
@@ -156,7 +157,7 @@ pub(crate) async fn forget_host(id: HostId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "forget_host_task", protocol = Wire)]
 pub(crate) async fn forget_host_task(host: HostId, task: HostTaskId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.forget_host_task(&permit, &host, &task).await?;
+    console.operations.forget_host_task(&permit, &host, &task).await?;
     Ok(())
 }
 
@@ -164,21 +165,21 @@ pub(crate) async fn forget_host_task(host: HostId, task: HostTaskId) -> Result<(
 #[server(prefix = "/rpc", endpoint = "place_ssh_key", protocol = Wire)]
 pub(crate) async fn place_ssh_key(id: HostId, password: SecretInput) -> Result<KeyPlaced, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    Ok(console.place_key(&permit, &id, &password.into_secret()).await?)
+    Ok(console.hosts.place_key(&permit, &id, &password.into_secret()).await?)
 }
 
 /// The console's public SSH key.
 #[server(prefix = "/rpc", endpoint = "console_key", protocol = Wire)]
 pub(crate) async fn public_key() -> Result<ConsoleKey, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(console.console_key(&permit).await?)
+    Ok(console.hosts.console_key(&permit).await?)
 }
 
 /// The keys that hosts are entered with, beside the console's own.
 #[server(prefix = "/rpc", endpoint = "ssh_keys", protocol = Wire)]
 pub(crate) async fn ssh_keys() -> Result<Vec<SshKey>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(console.ssh_keys(&permit).await?)
+    Ok(console.hosts.ssh_keys(&permit).await?)
 }
 
 /// Keeps a private key sealed.
@@ -190,8 +191,8 @@ pub(crate) async fn import_ssh_key(
 ) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
     let (private_key, passphrase) = (private_key.into_secret(), Some(passphrase.into_secret()));
-    let new = quorate_core::ssh_keys::NewSshKey { name, private_key, passphrase };
-    console.import_ssh_key(&permit, new).await?;
+    let new = quorate_core::hosts::ssh_keys::NewSshKey { name, private_key, passphrase };
+    console.hosts.import_ssh_key(&permit, new).await?;
     Ok(())
 }
 
@@ -199,7 +200,7 @@ pub(crate) async fn import_ssh_key(
 #[server(prefix = "/rpc", endpoint = "add_ssh_agent", protocol = Wire)]
 pub(crate) async fn add_ssh_agent(name: String, socket: String) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.add_ssh_agent(&permit, name, socket).await?;
+    console.hosts.add_ssh_agent(&permit, name, socket).await?;
     Ok(())
 }
 
@@ -207,6 +208,6 @@ pub(crate) async fn add_ssh_agent(name: String, socket: String) -> Result<(), Ap
 #[server(prefix = "/rpc", endpoint = "delete_ssh_key", protocol = Wire)]
 pub(crate) async fn delete_ssh_key(id: SshKeyId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.delete_ssh_key(&permit, &id).await?;
+    console.hosts.delete_ssh_key(&permit, &id).await?;
     Ok(())
 }

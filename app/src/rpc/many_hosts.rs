@@ -29,49 +29,49 @@ pub(crate) struct HostsPage {
 #[server(prefix = "/rpc", endpoint = "all_hosts", protocol = Wire)]
 pub(crate) async fn all_hosts() -> Result<HostsPage, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(HostsPage { hosts: console.listed_hosts(&permit, None).await?, sweep: console.host_sweep(&permit)? })
+    Ok(HostsPage { hosts: console.hosts.listed_hosts(&permit, None).await?, sweep: console.hosts.host_sweep(&permit)? })
 }
 
 /// Those of these hosts that are registered.
 #[server(prefix = "/rpc", endpoint = "some_hosts", protocol = Wire)]
 pub(crate) async fn some_hosts(ids: Vec<HostId>) -> Result<Vec<HostSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(console.listed_hosts(&permit, Some(&ids)).await?)
+    Ok(console.hosts.listed_hosts(&permit, Some(&ids)).await?)
 }
 
 /// How far the look at many hosts is.
 #[server(prefix = "/rpc", endpoint = "host_sweep", protocol = Wire)]
 pub(crate) async fn sweep() -> Result<HostSweep, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(console.host_sweep(&permit)?)
+    Ok(console.hosts.host_sweep(&permit)?)
 }
 
 /// Begins to look at many hosts.
 #[server(prefix = "/rpc", endpoint = "check_hosts", protocol = Wire)]
 pub(crate) async fn check_hosts(wanted: HostsWanted) -> Result<HostSweep, AppError> {
     let (console, permit) = permitted::<act::CheckHosts>().await?;
-    Ok(console.check_many_hosts(&permit, &wanted).await?)
+    Ok(console.hosts.check_many_hosts(&permit, &wanted).await?)
 }
 
 /// Ends the look at many hosts.
 #[server(prefix = "/rpc", endpoint = "cancel_host_sweep", protocol = Wire)]
 pub(crate) async fn cancel_host_sweep() -> Result<HostSweep, AppError> {
     let (console, permit) = permitted::<act::CheckHosts>().await?;
-    Ok(console.cancel_host_sweep(&permit).await?)
+    Ok(console.hosts.cancel_host_sweep(&permit).await?)
 }
 
 /// Labels many hosts; answers how many have others than before.
 #[server(prefix = "/rpc", endpoint = "label_hosts", protocol = Wire)]
 pub(crate) async fn label_hosts(wanted: HostsWanted, set: Vec<String>, drop: Vec<String>) -> Result<u32, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    Ok(console.label_hosts(&permit, &wanted, &set, &drop).await?)
+    Ok(console.hosts.label_hosts(&permit, &wanted, &set, &drop).await?)
 }
 
 /// Replaces a host's labels.
 #[server(prefix = "/rpc", endpoint = "set_host_labels", protocol = Wire)]
 pub(crate) async fn set_host_labels(id: HostId, labels: Vec<String>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.set_host_labels(&permit, &id, &labels).await?;
+    console.hosts.set_host_labels(&permit, &id, &labels).await?;
     Ok(())
 }
 
@@ -79,5 +79,5 @@ pub(crate) async fn set_host_labels(id: HostId, labels: Vec<String>) -> Result<(
 #[server(prefix = "/rpc", endpoint = "host_events", protocol = Wire)]
 pub(crate) async fn host_events(id: HostId, before: Option<String>) -> Result<Vec<HostEvent>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
-    Ok(console.host_events(&permit, &id, before.as_deref(), EVENTS).await?)
+    Ok(console.hosts.host_events(&permit, &id, before.as_deref(), EVENTS).await?)
 }

@@ -12,7 +12,7 @@ use quorate_domain::oidc;
 #[server(prefix = "/rpc", endpoint = "single_sign_on", protocol = Wire)]
 pub(crate) async fn single_sign_on() -> Result<oidc::Oidc, AppError> {
     let (console, permit) = permitted::<act::ViewUsers>().await?;
-    Ok(console.oidc(&permit).await?)
+    Ok(console.auth.oidc(&permit).await?)
 }
 
 /// Changes them; a secret that is none stays, an empty one is forgotten.
@@ -22,7 +22,7 @@ pub(crate) async fn set_single_sign_on(
     client_secret: Option<SecretInput>,
 ) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.set_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
+    Ok(console.auth.set_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
 }
 
 /// Asks the provider whether a login could work; changes nothing.
@@ -32,5 +32,5 @@ pub(crate) async fn try_single_sign_on(
     client_secret: Option<SecretInput>,
 ) -> Result<oidc::OidcTried, AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.try_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
+    Ok(console.auth.try_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
 }

@@ -16,30 +16,30 @@ use quorate_domain::{
 #[server(prefix = "/rpc", endpoint = "open_snapshot", protocol = Wire)]
 pub(crate) async fn open_snapshot(id: SnapshotId) -> Result<snapshots::OpenedSnapshot, AppError> {
     let (console, permit) = permitted_snapshot::<act::ReadSnapshots>(&id).await?;
-    Ok(console.open_snapshot(&permit, &id).await?)
+    Ok(console.keys.open_snapshot(&permit, &id).await?)
 }
 
 /// What is open or being opened.
 #[server(prefix = "/rpc", endpoint = "opened_snapshots", protocol = Wire)]
 pub(crate) async fn opened_snapshots() -> Result<Vec<snapshots::OpenedSnapshot>, AppError> {
     let (console, permit) = permitted::<act::ReadSnapshots>().await?;
-    Ok(console.opened_snapshots(&permit).await?)
+    Ok(console.keys.opened_snapshots(&permit).await?)
 }
 
 /// How far an opened one is; asking keeps it open.
 #[server(prefix = "/rpc", endpoint = "opened_snapshot", protocol = Wire)]
 pub(crate) async fn opened_snapshot(id: ClusterId) -> Result<snapshots::OpenedSnapshot, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_opened::<act::ReadSnapshots>(&actor, &id).await?;
-    Ok(console.opened_snapshot(&permit, &id).await?)
+    let permit = console.auth.permit_opened::<act::ReadSnapshots>(&actor, &id).await?;
+    Ok(console.keys.opened_snapshot(&permit, &id).await?)
 }
 
 /// Closes an opened one.
 #[server(prefix = "/rpc", endpoint = "close_snapshot", protocol = Wire)]
 pub(crate) async fn close_snapshot(id: ClusterId) -> Result<(), AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_opened::<act::ReadSnapshots>(&actor, &id).await?;
-    Ok(console.close_snapshot(&permit, &id).await?)
+    let permit = console.auth.permit_opened::<act::ReadSnapshots>(&actor, &id).await?;
+    Ok(console.keys.close_snapshot(&permit, &id).await?)
 }
 
 /// Keeps keys of an opened snapshot as a file of a cluster, to be imported there.
@@ -47,27 +47,27 @@ pub(crate) async fn close_snapshot(id: ClusterId) -> Result<(), AppError> {
 pub(crate) async fn keys_from_snapshot(id: ClusterId, take: snapshots::TakeKeys) -> Result<keys::KeyFile, AppError> {
     let (console, to) = permitted_in::<act::WriteKeys>(Scope::Cluster(take.cluster.clone())).await?;
     let (_, from) = permitted_in::<act::ReadValues>(Scope::Keys(id, take.prefix.0.clone())).await?;
-    Ok(console.keys_from_snapshot(&from, &to, &take).await?)
+    Ok(console.keys.keys_from_snapshot(&from, &to, &take).await?)
 }
 
 /// Begins to try out whether a snapshot comes back, here or on a host.
 #[server(prefix = "/rpc", endpoint = "drill", protocol = Wire)]
 pub(crate) async fn drill(id: SnapshotId, wanted: snapshots::NewDrill) -> Result<snapshots::Drill, AppError> {
     let (console, permit) = permitted_snapshot::<act::TakeSnapshots>(&id).await?;
-    Ok(console.drill(&permit, &id, &wanted).await?)
+    Ok(console.backups.drill(&permit, &id, &wanted).await?)
 }
 
 /// Ends a drill.
 #[server(prefix = "/rpc", endpoint = "cancel_drill", protocol = Wire)]
 pub(crate) async fn cancel_drill(id: DrillId) -> Result<(), AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_drill::<act::TakeSnapshots>(&actor, &id).await?;
-    Ok(console.cancel_drill(&permit, &id).await?)
+    let permit = console.auth.permit_drill::<act::TakeSnapshots>(&actor, &id).await?;
+    Ok(console.backups.cancel_drill(&permit, &id).await?)
 }
 
 /// The newest drills of a cluster, or of all.
 #[server(prefix = "/rpc", endpoint = "drills", protocol = Wire)]
 pub(crate) async fn drills(cluster: Option<ClusterId>) -> Result<Vec<snapshots::Drill>, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
-    Ok(console.drills(&permit, cluster.as_ref()).await?)
+    Ok(console.backups.drills(&permit, cluster.as_ref()).await?)
 }

@@ -30,16 +30,16 @@ pub(crate) struct Started {
 #[server(prefix = "/rpc", endpoint = "plan", protocol = Wire)]
 pub(crate) async fn plan(plan: PlanRequest) -> Result<PlanView, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_run(&actor, &plan.kind, &plan.params).await?;
-    Ok(console.plan(&permit, plan).await?)
+    let permit = console.operations.permit_run(&actor, &plan.kind, &plan.params).await?;
+    Ok(console.operations.plan(&permit, plan).await?)
 }
 
 /// Starts what was reviewed, or answers the plan as it is now.
 #[server(prefix = "/rpc", endpoint = "start", protocol = Wire)]
 pub(crate) async fn start(start: StartRequest) -> Result<Started, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_run(&actor, &start.kind, &start.params).await?;
-    Ok(match console.start(&permit, start).await? {
+    let permit = console.operations.permit_run(&actor, &start.kind, &start.params).await?;
+    Ok(match console.operations.start(&permit, start).await? {
         StartOutcome::Started { operation } => Started { operation: Some(operation), ..Started::default() },
         StartOutcome::Requested { request } => Started { request: Some(request), ..Started::default() },
         StartOutcome::PlanChanged { plan } => Started { changed: Some(*plan), ..Started::default() },
@@ -50,20 +50,20 @@ pub(crate) async fn start(start: StartRequest) -> Result<Started, AppError> {
 #[server(prefix = "/rpc", endpoint = "operations", protocol = Wire)]
 pub(crate) async fn operations(cluster: Option<ClusterId>) -> Result<Vec<OperationSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewOperations>().await?;
-    Ok(console.operations(&permit, cluster, None, quorate_core::operations::LIST_MAX).await?)
+    Ok(console.operations.operations(&permit, cluster, None, quorate_core::operations::LIST_MAX).await?)
 }
 
 /// One operation in full.
 #[server(prefix = "/rpc", endpoint = "operation", protocol = Wire)]
 pub(crate) async fn operation(id: OperationId) -> Result<OperationDetail, AppError> {
     let (console, actor) = caller()?;
-    let permit = console.permit_operation::<act::ViewOperations>(&actor, &id).await?;
-    Ok(console.operation(&permit, &id).await?)
+    let permit = console.auth.permit_operation::<act::ViewOperations>(&actor, &id).await?;
+    Ok(console.operations.operation(&permit, &id).await?)
 }
 
 /// Cancels, retries, skips, undoes or hands over.
 #[server(prefix = "/rpc", endpoint = "steer", protocol = Wire)]
 pub(crate) async fn steer(id: OperationId, choice: Choice) -> Result<OperationSummary, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.steer(&actor, &id, choice).await?)
+    Ok(console.operations.steer(&actor, &id, choice).await?)
 }

@@ -11,6 +11,6 @@ use quorate_domain::version::Version;
 #[server(prefix = "/rpc", endpoint = "versions_held", protocol = Wire)]
 pub(crate) async fn versions_held(download_url: String) -> Result<Vec<Version>, AppError> {
     let (console, permit) = permitted::<act::RunDangerous>().await?;
-    let offers = console.offered_versions(&permit, &download_url).await?;
+    let offers = console.hosts.offered_versions(&permit, &download_url).await?;
     Ok(offers.into_iter().filter(|offer| offer.held).map(|offer| offer.version).collect())
 }

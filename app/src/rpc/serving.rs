@@ -11,5 +11,5 @@ use quorate_domain::serving::Serving;
 #[server(prefix = "/rpc", endpoint = "serving", protocol = Wire)]
 pub(crate) async fn how_served() -> Result<Serving, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
-    Ok(console.serving(&permit))
+    Ok(console.auth.serving(&permit))
 }

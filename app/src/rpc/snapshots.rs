@@ -31,10 +31,10 @@ pub(crate) async fn backups(cluster: ClusterId) -> Result<BackupPage, AppError> 
     let (console, permit) = permitted_in::<act::ViewSnapshots>(Scope::Cluster(cluster.clone())).await?;
     let filter = quorate_core::SnapshotFilter { cluster: Some(cluster), ..Default::default() };
     Ok(BackupPage {
-        health: console.backup_health(&permit).await?,
-        schedules: console.schedules(&permit).await?,
-        snapshots: console.snapshots(&permit, &filter, PAGE).await?,
-        vaults: console.vaults(&permit).await?,
+        health: console.backups.backup_health(&permit).await?,
+        schedules: console.backups.schedules(&permit).await?,
+        snapshots: console.backups.snapshots(&permit, &filter, PAGE).await?,
+        vaults: console.backups.vaults(&permit).await?,
     })
 }
 
@@ -42,7 +42,7 @@ pub(crate) async fn backups(cluster: ClusterId) -> Result<BackupPage, AppError> 
 #[server(prefix = "/rpc", endpoint = "backup_healths", protocol = Wire)]
 pub(crate) async fn backup_healths() -> Result<Vec<(ClusterId, snapshots::BackupHealth)>, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
-    Ok(console.backup_healths(&permit).await?)
+    Ok(console.backups.backup_healths(&permit).await?)
 }
 
 /// Snapshots of a cluster or of all, newest first, after one of them.
@@ -54,35 +54,35 @@ pub(crate) async fn list_snapshots(
 ) -> Result<Vec<snapshots::Snapshot>, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
     let filter = quorate_core::SnapshotFilter { cluster, state, after, ..Default::default() };
-    Ok(console.snapshots(&permit, &filter, PAGE).await?)
+    Ok(console.backups.snapshots(&permit, &filter, PAGE).await?)
 }
 
 /// One snapshot.
 #[server(prefix = "/rpc", endpoint = "snapshot", protocol = Wire)]
 pub(crate) async fn snapshot(id: SnapshotId) -> Result<snapshots::Snapshot, AppError> {
     let (console, permit) = permitted_snapshot::<act::ViewSnapshots>(&id).await?;
-    Ok(console.snapshot(&permit, &id).await?)
+    Ok(console.backups.snapshot(&permit, &id).await?)
 }
 
 /// What lies beside a snapshot in its vault.
 #[server(prefix = "/rpc", endpoint = "snapshot_bundle", protocol = Wire)]
 pub(crate) async fn snapshot_bundle(id: SnapshotId) -> Result<snapshots::Bundle, AppError> {
     let (console, permit) = permitted_snapshot::<act::ReadSnapshots>(&id).await?;
-    Ok(console.snapshot_bundle(&permit, &id).await?)
+    Ok(console.backups.snapshot_bundle(&permit, &id).await?)
 }
 
 /// Begins a snapshot; the oldest vault takes it if none is named.
 #[server(prefix = "/rpc", endpoint = "take_snapshot", protocol = Wire)]
 pub(crate) async fn take_snapshot(cluster: ClusterId, vault: Option<VaultId>) -> Result<snapshots::Snapshot, AppError> {
     let (console, permit) = permitted_in::<act::TakeSnapshots>(Scope::Cluster(cluster)).await?;
-    Ok(console.take_snapshot(&permit, vault.as_ref()).await?)
+    Ok(console.backups.take_snapshot(&permit, vault.as_ref()).await?)
 }
 
 /// Ends one that is being taken, or brought.
 #[server(prefix = "/rpc", endpoint = "cancel_snapshot", protocol = Wire)]
 pub(crate) async fn cancel_snapshot(id: SnapshotId) -> Result<(), AppError> {
     let (console, permit) = permitted_snapshot::<act::TakeSnapshots>(&id).await?;
-    console.cancel_snapshot(&permit, &id).await?;
+    console.backups.cancel_snapshot(&permit, &id).await?;
     Ok(())
 }
 
@@ -90,21 +90,21 @@ pub(crate) async fn cancel_snapshot(id: SnapshotId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "protect_snapshot", protocol = Wire)]
 pub(crate) async fn protect_snapshot(id: SnapshotId, protected: bool) -> Result<snapshots::Snapshot, AppError> {
     let (console, permit) = permitted_snapshot::<act::ManageSnapshots>(&id).await?;
-    Ok(console.protect_snapshot(&permit, &id, protected).await?)
+    Ok(console.backups.protect_snapshot(&permit, &id, protected).await?)
 }
 
 /// Begins to read a failed one again; it is good if it is whole.
 #[server(prefix = "/rpc", endpoint = "check_snapshot", protocol = Wire)]
 pub(crate) async fn check_snapshot(id: SnapshotId) -> Result<snapshots::Snapshot, AppError> {
     let (console, permit) = permitted_snapshot::<act::ManageSnapshots>(&id).await?;
-    Ok(console.check_snapshot(&permit, &id).await?)
+    Ok(console.backups.check_snapshot(&permit, &id).await?)
 }
 
 /// Deletes a snapshot with everything beside it, or only forgets it.
 #[server(prefix = "/rpc", endpoint = "delete_snapshot", protocol = Wire)]
 pub(crate) async fn delete_snapshot(id: SnapshotId, forget: bool) -> Result<(), AppError> {
     let (console, permit) = permitted_snapshot::<act::ManageSnapshots>(&id).await?;
-    console.delete_snapshot(&permit, &id, forget).await?;
+    console.backups.delete_snapshot(&permit, &id, forget).await?;
     Ok(())
 }
 
@@ -117,8 +117,8 @@ pub(crate) async fn save_schedule(
 ) -> Result<snapshots::Schedule, AppError> {
     let (console, permit) = permitted_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
     match id {
-        Some(id) => Ok(console.edit_schedule(&permit, &id, given).await?),
-        None => Ok(console.create_schedule(&permit, given).await?),
+        Some(id) => Ok(console.backups.edit_schedule(&permit, &id, given).await?),
+        None => Ok(console.backups.create_schedule(&permit, given).await?),
     }
 }
 
@@ -126,13 +126,13 @@ pub(crate) async fn save_schedule(
 #[server(prefix = "/rpc", endpoint = "schedule_runs", protocol = Wire)]
 pub(crate) async fn schedule_runs(cron: String, time_zone: String) -> Result<Vec<snapshots::NextRun>, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
-    Ok(console.schedule_runs(&permit, &cron, &time_zone)?)
+    Ok(console.backups.schedule_runs(&permit, &cron, &time_zone)?)
 }
 
 /// Drops a schedule; its snapshots stay.
 #[server(prefix = "/rpc", endpoint = "delete_schedule", protocol = Wire)]
 pub(crate) async fn delete_schedule(cluster: ClusterId, id: ScheduleId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
-    console.delete_schedule(&permit, &id).await?;
+    console.backups.delete_schedule(&permit, &id).await?;
     Ok(())
 }

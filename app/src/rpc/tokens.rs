@@ -33,9 +33,9 @@ pub(crate) struct TokensPage {
 pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
     let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
     let (_, view) = permitted::<act::ViewClusters>().await?;
-    let clusters = console.fleet(&view).await?.into_iter().map(|view| (view.id, view.name)).collect();
-    let service_users = console.service_users_to_equip(&permit).await?;
-    Ok(TokensPage { tokens: console.tokens(&permit).await?, clusters, service_users })
+    let clusters = console.clusters.fleet(&view).await?.into_iter().map(|view| (view.id, view.name)).collect();
+    let service_users = console.auth.service_users_to_equip(&permit).await?;
+    Ok(TokensPage { tokens: console.auth.tokens(&permit).await?, clusters, service_users })
 }
 
 /// Makes a token.
@@ -43,7 +43,7 @@ pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
 pub(crate) async fn create_token(wanted: quorate_domain::tokens::CreateToken) -> Result<NewToken, AppError> {
     use secrecy::ExposeSecret;
     let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
-    let (summary, token) = console.create_token(&permit, wanted).await?;
+    let (summary, token) = console.auth.create_token(&permit, wanted).await?;
     Ok(NewToken { summary, token: token.expose_secret().to_owned() })
 }
 
@@ -51,6 +51,6 @@ pub(crate) async fn create_token(wanted: quorate_domain::tokens::CreateToken) ->
 #[server(prefix = "/rpc", endpoint = "revoke_token", protocol = Wire)]
 pub(crate) async fn revoke_token(token: TokenId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
-    console.revoke_token(&permit, &token).await?;
+    console.auth.revoke_token(&permit, &token).await?;
     Ok(())
 }

@@ -26,8 +26,8 @@ pub(crate) struct UsersPage {
 #[server(prefix = "/rpc", endpoint = "users", protocol = Wire)]
 pub(crate) async fn users() -> Result<UsersPage, AppError> {
     let (console, permit) = permitted::<act::ViewUsers>().await?;
-    let (users, policy) = (console.users(&permit).await?, console.login_policy(&permit).await?);
-    let sessions = console.sessions(&permit, None, request()?.session.listed().as_ref()).await?;
+    let (users, policy) = (console.auth.users(&permit).await?, console.auth.login_policy(&permit).await?);
+    let sessions = console.auth.sessions(&permit, None, request()?.session.listed().as_ref()).await?;
     Ok(UsersPage { users, policy, sessions })
 }
 
@@ -35,35 +35,35 @@ pub(crate) async fn users() -> Result<UsersPage, AppError> {
 #[server(prefix = "/rpc", endpoint = "set_login_policy", protocol = Wire)]
 pub(crate) async fn set_login_policy(policy: LoginPolicy) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.set_login_policy(&permit, policy).await?)
+    Ok(console.auth.set_login_policy(&permit, policy).await?)
 }
 
 /// Gives a user roles of its own in single clusters; its sessions end.
 #[server(prefix = "/rpc", endpoint = "set_cluster_roles", protocol = Wire)]
 pub(crate) async fn set_cluster_roles(user: UserId, roles: Vec<RoleIn>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.set_cluster_roles(&permit, &user, &roles).await?)
+    Ok(console.auth.set_cluster_roles(&permit, &user, &roles).await?)
 }
 
 /// Deletes a user, or withdraws an invitation.
 #[server(prefix = "/rpc", endpoint = "delete_user", protocol = Wire)]
 pub(crate) async fn delete_user(user: UserId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.delete_user(&permit, &user).await?)
+    Ok(console.auth.delete_user(&permit, &user).await?)
 }
 
 /// Takes a user's second factor away.
 #[server(prefix = "/rpc", endpoint = "reset_second_factor", protocol = Wire)]
 pub(crate) async fn reset_second_factor(user: UserId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.reset_second_factor(&permit, &user).await?)
+    Ok(console.auth.reset_second_factor(&permit, &user).await?)
 }
 
 /// The sessions of a user.
 #[server(prefix = "/rpc", endpoint = "sessions", protocol = Wire)]
 pub(crate) async fn sessions(user: UserId) -> Result<Vec<SessionSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewUsers>().await?;
-    Ok(console.sessions(&permit, Some(&user), request()?.session.listed().as_ref()).await?)
+    Ok(console.auth.sessions(&permit, Some(&user), request()?.session.listed().as_ref()).await?)
 }
 
 /// Ends a session of a user, or all of them.
@@ -71,8 +71,8 @@ pub(crate) async fn sessions(user: UserId) -> Result<Vec<SessionSummary>, AppErr
 pub(crate) async fn end_session(user: UserId, id: Option<SessionId>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
     match id {
-        Some(id) => console.end_session(&permit, &user, &id).await?,
-        None => _ = console.end_sessions(&permit, &user).await?,
+        Some(id) => console.auth.end_session(&permit, &user, &id).await?,
+        None => _ = console.auth.end_sessions(&permit, &user).await?,
     }
     Ok(())
 }
@@ -81,14 +81,14 @@ pub(crate) async fn end_session(user: UserId, id: Option<SessionId>) -> Result<(
 #[server(prefix = "/rpc", endpoint = "invite_user", protocol = Wire)]
 pub(crate) async fn invite_user(name: String, role: Role) -> Result<OneTimeCode, AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.invite_user(&permit, &name, role).await?)
+    Ok(console.auth.invite_user(&permit, &name, role).await?)
 }
 
 /// Makes a service user.
 #[server(prefix = "/rpc", endpoint = "add_service_user", protocol = Wire)]
 pub(crate) async fn add_service_user(name: String, role: Role) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    console.add_service_user(&permit, &name, role).await?;
+    console.auth.add_service_user(&permit, &name, role).await?;
     Ok(())
 }
 
@@ -96,7 +96,7 @@ pub(crate) async fn add_service_user(name: String, role: Role) -> Result<(), App
 #[server(prefix = "/rpc", endpoint = "set_role", protocol = Wire)]
 pub(crate) async fn set_role(user: UserId, role: Role) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    console.set_role(&permit, &user, role).await?;
+    console.auth.set_role(&permit, &user, role).await?;
     Ok(())
 }
 
@@ -104,7 +104,7 @@ pub(crate) async fn set_role(user: UserId, role: Role) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "set_disabled", protocol = Wire)]
 pub(crate) async fn set_disabled(user: UserId, disabled: bool) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    console.set_disabled(&permit, &user, disabled).await?;
+    console.auth.set_disabled(&permit, &user, disabled).await?;
     Ok(())
 }
 
@@ -112,5 +112,5 @@ pub(crate) async fn set_disabled(user: UserId, disabled: bool) -> Result<(), App
 #[server(prefix = "/rpc", endpoint = "reset_password", protocol = Wire)]
 pub(crate) async fn reset_password(user: UserId) -> Result<OneTimeCode, AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.reset_password(&permit, &user).await?)
+    Ok(console.auth.reset_password(&permit, &user).await?)
 }

@@ -12,7 +12,7 @@ use quorate_domain::{VaultId, snapshots};
 #[server(prefix = "/rpc", endpoint = "vaults", protocol = Wire)]
 pub(crate) async fn vaults() -> Result<Vec<snapshots::Vault>, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
-    Ok(console.vaults(&permit).await?)
+    Ok(console.backups.vaults(&permit).await?)
 }
 
 /// Makes a vault, after its place was tried.
@@ -26,8 +26,8 @@ pub(crate) async fn create_vault(
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
     let [secret_access_key, session_token, identity] =
         [secret_access_key, session_token, identity].map(|input| input.map(SecretInput::into_secret));
-    let secrets = quorate_core::vaults::NewVaultSecrets { secret_access_key, session_token, identity };
-    Ok(console.create_vault(&permit, vault, secrets).await?)
+    let secrets = quorate_core::backups::storage::NewVaultSecrets { secret_access_key, session_token, identity };
+    Ok(console.backups.create_vault(&permit, vault, secrets).await?)
 }
 
 /// Changes a vault, after its place was tried; secrets that are none stay.
@@ -42,15 +42,15 @@ pub(crate) async fn edit_vault(
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
     let [secret_access_key, session_token, identity] =
         [secret_access_key, session_token, identity].map(|input| input.map(SecretInput::into_secret));
-    let secrets = quorate_core::vaults::NewVaultSecrets { secret_access_key, session_token, identity };
-    Ok(console.edit_vault(&permit, &id, vault, secrets).await?)
+    let secrets = quorate_core::backups::storage::NewVaultSecrets { secret_access_key, session_token, identity };
+    Ok(console.backups.edit_vault(&permit, &id, vault, secrets).await?)
 }
 
 /// Forgets a vault; what lies in it stays there.
 #[server(prefix = "/rpc", endpoint = "delete_vault", protocol = Wire)]
 pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
-    console.delete_vault(&permit, &id).await?;
+    console.backups.delete_vault(&permit, &id).await?;
     Ok(())
 }
 
@@ -58,5 +58,5 @@ pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "try_vault", protocol = Wire)]
 pub(crate) async fn try_vault(id: VaultId) -> Result<snapshots::Vault, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
-    Ok(console.try_vault(&permit, &id).await?)
+    Ok(console.backups.try_vault(&permit, &id).await?)
 }

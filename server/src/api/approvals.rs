@@ -42,7 +42,7 @@ pub async fn list_approvals(
     Params(query): Params<ApprovalsQuery>,
 ) -> Result<Json<Vec<ApprovalRequest>>, ApiProblem> {
     let permit = caller.permit::<act::ViewOperations>(&state.console).await?;
-    Ok(Json(state.console.approvals(&permit, query.cluster).await?))
+    Ok(Json(state.console.operations.approvals(&permit, query.cluster).await?))
 }
 
 /// One request with the plan as it was reviewed, and what the caller may do with it.
@@ -53,8 +53,8 @@ pub async fn get_approval(
     caller: Caller,
     Id(id): Id<ApprovalId>,
 ) -> Result<Json<ApprovalDetail>, ApiProblem> {
-    let permit = state.console.permit_approval::<act::ViewOperations>(&caller.0, &id).await?;
-    Ok(Json(state.console.approval(&permit, &id).await?))
+    let permit = state.console.auth.permit_approval::<act::ViewOperations>(&caller.0, &id).await?;
+    Ok(Json(state.console.operations.approval(&permit, &id).await?))
 }
 
 /// What a request's plan would be now; one that is not the `same` cannot be approved.
@@ -65,8 +65,8 @@ pub async fn check_approval(
     caller: Caller,
     Id(id): Id<ApprovalId>,
 ) -> Result<Json<ApprovalCheck>, ApiProblem> {
-    let permit = state.console.permit_decision(&caller.0, &id).await?;
-    Ok(Json(state.console.check_approval(&permit, &id).await?))
+    let permit = state.console.auth.permit_decision(&caller.0, &id).await?;
+    Ok(Json(state.console.operations.check_approval(&permit, &id).await?))
 }
 
 /// Approves somebody else's request. 202: what it asks for was started, or (without a Location) the rule was switched off. 409 with
@@ -83,8 +83,8 @@ pub async fn approve_request(
     Id(id): Id<ApprovalId>,
     Body(decision): Body<DecisionReason>,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.permit_decision(&caller.0, &id).await?;
-    Ok(match state.console.approve(&permit, &id, &decision.reason).await? {
+    let permit = state.console.auth.permit_decision(&caller.0, &id).await?;
+    Ok(match state.console.operations.approve(&permit, &id, &decision.reason).await? {
         ApprovalOutcome::PlanChanged { plan } => problem::request_outdated(plan),
         outcome @ ApprovalOutcome::SwitchedOff => (StatusCode::ACCEPTED, Json(outcome)).into_response(),
         ApprovalOutcome::Started { operation } => {
@@ -103,8 +103,8 @@ pub async fn reject_request(
     Id(id): Id<ApprovalId>,
     Body(decision): Body<DecisionReason>,
 ) -> Result<Json<ApprovalRequest>, ApiProblem> {
-    let permit = state.console.permit_decision(&caller.0, &id).await?;
-    Ok(Json(state.console.reject(&permit, &id, &decision.reason).await?))
+    let permit = state.console.auth.permit_decision(&caller.0, &id).await?;
+    Ok(Json(state.console.operations.reject(&permit, &id, &decision.reason).await?))
 }
 
 /// Takes an own request back.
@@ -115,8 +115,8 @@ pub async fn withdraw_request(
     caller: Caller,
     Id(id): Id<ApprovalId>,
 ) -> Result<Json<ApprovalRequest>, ApiProblem> {
-    let permit = state.console.permit_decision(&caller.0, &id).await?;
-    Ok(Json(state.console.withdraw(&permit, &id).await?))
+    let permit = state.console.auth.permit_decision(&caller.0, &id).await?;
+    Ok(Json(state.console.operations.withdraw(&permit, &id).await?))
 }
 
 /// Switches a cluster's two-person rule on, or asks somebody else to switch it off. Whether it is on stands in the cluster's
@@ -129,6 +129,6 @@ pub async fn set_two_person_rule(
     Id(id): Id<ClusterId>,
     Body(rule): Body<TwoPersonRule>,
 ) -> Result<Json<TwoPersonRuleNow>, ApiProblem> {
-    let permit = state.console.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.set_two_person_rule(&permit, rule).await?))
+    let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.operations.set_two_person_rule(&permit, rule).await?))
 }

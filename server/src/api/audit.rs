@@ -49,7 +49,7 @@ pub async fn list_audit_events(
     Params(query): Params<AuditQuery>,
 ) -> Result<Json<AuditPage>, ApiProblem> {
     let permit = caller.permit::<act::ViewAudit>(&state.console).await?;
-    Ok(Json(state.console.audit_found(&permit, &filter, query.before, query.limit).await?))
+    Ok(Json(state.console.audit.audit_found(&permit, &filter, query.before, query.limit).await?))
 }
 
 /// The rows that a filter finds, oldest first, as a file.
@@ -73,5 +73,5 @@ pub async fn verify_audit_trail(
     Params(query): Params<AnchorQuery>,
 ) -> Result<Json<AuditVerdict>, ApiProblem> {
     let permit = caller.permit::<act::ViewAudit>(&state.console).await?;
-    Ok(Json(state.console.verify_audit(&permit, &query.anchor).await?))
+    Ok(Json(state.console.audit.verify_audit(&permit, &query.anchor).await?))
 }

@@ -25,7 +25,7 @@ pub struct Caller(pub Actor);
 impl Caller {
     /// The permit for `A` on the whole console.
     pub async fn permit<A: Act>(&self, console: &Console) -> Result<Permit<A>, ApiProblem> {
-        Ok(console.permit(&self.0, Scope::Global).await?)
+        Ok(console.auth.permit(&self.0, Scope::Global).await?)
     }
 }
 
@@ -62,7 +62,7 @@ pub async fn bearer(state: &AppState, headers: &HeaderMap, source: &str) -> Resu
     if !scheme.eq_ignore_ascii_case("bearer") {
         return Err(unknown("Send a token as `Authorization: Bearer quorate_…`"));
     }
-    Ok(state.console.actor_for_token(token.trim(), source).await??)
+    Ok(state.console.auth.actor_for_token(token.trim(), source).await??)
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Caller {

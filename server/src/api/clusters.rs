@@ -43,12 +43,12 @@ pub async fn list_clusters(
     Params(query): Params<ClustersQuery>,
 ) -> Result<Json<Vec<ClusterView>>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
-    Ok(Json(state.console.filtered_fleet(&permit, &query.filter).await?))
+    Ok(Json(state.console.clusters.filtered_fleet(&permit, &query.filter).await?))
 }
 
 async fn view(state: &AppState, caller: &Caller, id: ClusterId) -> Result<ClusterView, ApiProblem> {
-    let permit = state.console.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(state.console.cluster(&permit).await?)
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(state.console.clusters.cluster(&permit).await?)
 }
 
 /// One cluster in full.
@@ -126,9 +126,9 @@ pub async fn list_cluster_events(
     Id(id): Id<ClusterId>,
     Params(query): Params<PageQuery>,
 ) -> Result<Json<Vec<ClusterEvent>>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
     let limit = query.limit.clamp(1, 200);
-    Ok(Json(state.console.cluster_events(&permit, query.before, limit).await?))
+    Ok(Json(state.console.clusters.cluster_events(&permit, query.before, limit).await?))
 }
 
 /// What lies on the hosts of a cluster's members, read now: files, differences from what is expected.
@@ -139,8 +139,8 @@ pub async fn list_cluster_configurations(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<Vec<MemberConfig>>, ApiProblem> {
-    let permit = state.console.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.configurations(&permit).await?))
+    let permit = state.console.auth.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.operations.configurations(&permit).await?))
 }
 
 /// What is to be a way out beside those that there are.
@@ -162,8 +162,8 @@ pub async fn list_cluster_survivors(
     Params(query): Params<SurvivorsQuery>,
 ) -> Result<Json<Survivors>, ApiProblem> {
     let about = json!({"cluster": id});
-    let permit = state.console.permit_run(&caller.0, OperationKind::RescueCluster.name(), &about).await?;
-    Ok(Json(state.console.survivors(&permit, &id, query.snapshot.as_ref()).await?))
+    let permit = state.console.operations.permit_run(&caller.0, OperationKind::RescueCluster.name(), &about).await?;
+    Ok(Json(state.console.operations.survivors(&permit, &id, query.snapshot.as_ref()).await?))
 }
 
 /// The Patroni scopes that keep their state in a cluster, asked now.
@@ -174,8 +174,8 @@ pub async fn list_cluster_patroni_scopes(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<Vec<PatroniScope>>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.patroni(&permit).await?))
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.operations.patroni(&permit).await?))
 }
 
 /// Which lines of which members.
@@ -204,8 +204,8 @@ pub async fn list_cluster_journals(
     Id(id): Id<ClusterId>,
     Params(query): Params<JournalQuery>,
 ) -> Result<Json<Vec<MemberJournal>>, ApiProblem> {
-    let permit = state.console.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
-    let journals = state.console.journals(&permit, query.member.as_deref(), query.after, query.lines).await?;
+    let permit = state.console.auth.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
+    let journals = state.console.clusters.journals(&permit, query.member.as_deref(), query.after, query.lines).await?;
     Ok(Json(journals))
 }
 
@@ -217,7 +217,7 @@ pub async fn forget_cluster(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit::<act::ForgetClusters>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.forget_cluster(&permit).await?;
+    let permit = state.console.auth.permit::<act::ForgetClusters>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.operations.forget_cluster(&permit).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -32,7 +32,7 @@ pub async fn get_console_backups(
     caller: Caller,
 ) -> Result<Json<ConsoleBackups>, ApiProblem> {
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
-    Ok(Json(state.console.console_backups(&permit).await?))
+    Ok(Json(state.console.backups.console_backups(&permit).await?))
 }
 
 /// Copies the console's database now. The answer is there when the copy has ended; its `state` says whether it is good.
@@ -44,7 +44,7 @@ pub async fn back_up_console(
     Body(new): Body<NewConsoleBackup>,
 ) -> Result<(StatusCode, Json<ConsoleBackup>), ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    Ok((StatusCode::CREATED, Json(state.console.back_up_console(&permit, new.vault.as_ref()).await?)))
+    Ok((StatusCode::CREATED, Json(state.console.backups.back_up_console(&permit, new.vault.as_ref()).await?)))
 }
 
 /// Says when the console's database is copied by itself.
@@ -56,5 +56,5 @@ pub async fn set_console_schedule(
     Body(given): Body<NewConsoleSchedule>,
 ) -> Result<Json<ConsoleSchedule>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    Ok(Json(state.console.set_console_schedule(&permit, given).await?))
+    Ok(Json(state.console.backups.set_console_schedule(&permit, given).await?))
 }

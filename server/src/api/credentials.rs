@@ -52,6 +52,6 @@ pub async fn keep_credentials(
     let Credentials { ca, certificate, key, user, password } = request;
     let (ca, certificate, user) = (ca.unwrap_or_default(), certificate.unwrap_or_default(), user.unwrap_or_default());
     let (key, password) = (key.unwrap_or_default(), password.unwrap_or_default());
-    let id = state.console.keep_access(&permit, &Material { ca, certificate, key, user, password }).await?;
+    let id = state.console.clusters.keep_access(&permit, &Material { ca, certificate, key, user, password }).await?;
     Ok((StatusCode::CREATED, Json(KeptCredentials { id })))
 }

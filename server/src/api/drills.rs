@@ -38,8 +38,8 @@ pub async fn start_drill(
     Id(id): Id<SnapshotId>,
     Body(wanted): Body<NewDrill>,
 ) -> Result<(StatusCode, Json<Drill>), ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::TakeSnapshots>(&caller.0, &id).await?;
-    Ok((StatusCode::ACCEPTED, Json(state.console.drill(&permit, &id, &wanted).await?)))
+    let permit = state.console.auth.permit_snapshot::<act::TakeSnapshots>(&caller.0, &id).await?;
+    Ok((StatusCode::ACCEPTED, Json(state.console.backups.drill(&permit, &id, &wanted).await?)))
 }
 
 /// The newest 200 drills, newest first.
@@ -51,7 +51,7 @@ pub async fn list_drills(
     Params(query): Params<DrillsQuery>,
 ) -> Result<Json<Vec<Drill>>, ApiProblem> {
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
-    Ok(Json(state.console.drills(&permit, query.cluster.as_ref()).await?))
+    Ok(Json(state.console.backups.drills(&permit, query.cluster.as_ref()).await?))
 }
 
 /// One drill; `ended_at` says whether it has ended, `problem` whether it went well.
@@ -62,8 +62,8 @@ pub async fn get_drill(
     caller: Caller,
     Id(id): Id<DrillId>,
 ) -> Result<Json<Drill>, ApiProblem> {
-    let permit = state.console.permit_drill::<act::ViewSnapshots>(&caller.0, &id).await?;
-    Ok(Json(state.console.drill_of(&permit, &id).await?))
+    let permit = state.console.auth.permit_drill::<act::ViewSnapshots>(&caller.0, &id).await?;
+    Ok(Json(state.console.backups.drill_of(&permit, &id).await?))
 }
 
 /// Ends a drill that runs or waits for its turn, and removes what is there of it; its row stays, and says nothing about the snapshot.
@@ -74,7 +74,7 @@ pub async fn cancel_drill(
     caller: Caller,
     Id(id): Id<DrillId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit_drill::<act::TakeSnapshots>(&caller.0, &id).await?;
-    state.console.cancel_drill(&permit, &id).await?;
+    let permit = state.console.auth.permit_drill::<act::TakeSnapshots>(&caller.0, &id).await?;
+    state.console.backups.cancel_drill(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

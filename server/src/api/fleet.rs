@@ -40,8 +40,8 @@ pub async fn get_cluster_trend(
     Id(id): Id<ClusterId>,
     Params(query): Params<TrendQuery>,
 ) -> Result<Json<Trend>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.trend(&permit, query.step).await?))
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.clusters.trend(&permit, query.step).await?))
 }
 
 /// Replaces a cluster's labels, each as `key=value`; answers them as they are kept.
@@ -53,8 +53,8 @@ pub async fn set_cluster_labels(
     Id(id): Id<ClusterId>,
     Body(labels): Body<Vec<String>>,
 ) -> Result<Json<Vec<String>>, ApiProblem> {
-    let permit = state.console.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.set_labels(&permit, &labels).await?))
+    let permit = state.console.auth.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.clusters.set_labels(&permit, &labels).await?))
 }
 
 /// Puts a cluster under maintenance: its alarms are silenced, and nobody else starts operations on it until it ends.
@@ -66,8 +66,8 @@ pub async fn set_cluster_maintenance(
     Id(id): Id<ClusterId>,
     Body(new): Body<NewMaintenance>,
 ) -> Result<Json<Maintenance>, ApiProblem> {
-    let permit = state.console.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.set_maintenance(&permit, new).await?))
+    let permit = state.console.auth.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.clusters.set_maintenance(&permit, new).await?))
 }
 
 /// Ends a cluster's maintenance before its time.
@@ -78,8 +78,8 @@ pub async fn end_cluster_maintenance(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.end_maintenance(&permit).await?;
+    let permit = state.console.auth.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.clusters.end_maintenance(&permit).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -87,7 +87,7 @@ pub async fn end_cluster_maintenance(
 #[utoipa::path(get, path = "/api/v1/filters", tag = "clusters", responses((status = 200, body = Vec<SavedFilter>)))]
 pub async fn list_filters(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<SavedFilter>>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
-    Ok(Json(state.console.saved_filters(&permit).await?))
+    Ok(Json(state.console.clusters.saved_filters(&permit).await?))
 }
 
 /// Keeps a filter for the caller, in place of one of its name; answers all of them.
@@ -99,7 +99,7 @@ pub async fn save_filter(
     Body(filter): Body<SavedFilter>,
 ) -> Result<Json<Vec<SavedFilter>>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
-    Ok(Json(state.console.save_filter(&permit, filter).await?))
+    Ok(Json(state.console.clusters.save_filter(&permit, filter).await?))
 }
 
 /// Which filter.
@@ -119,5 +119,5 @@ pub async fn delete_filter(
     Params(query): Params<FilterQuery>,
 ) -> Result<Json<Vec<SavedFilter>>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
-    Ok(Json(state.console.delete_filter(&permit, &query.name).await?))
+    Ok(Json(state.console.clusters.delete_filter(&permit, &query.name).await?))
 }

@@ -21,7 +21,7 @@ use utoipa::IntoParams;
 #[utoipa::path(get, path = "/api/v1/host-cas", tag = "hosts", responses((status = 200, body = Vec<HostCa>)))]
 pub async fn list_host_cas(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<HostCa>>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    Ok(Json(state.console.host_cas(&permit).await?))
+    Ok(Json(state.console.hosts.host_cas(&permit).await?))
 }
 
 /// Trusts an authority: hosts whose certificate it signed are trusted from then on, without anybody comparing keys.
@@ -33,7 +33,7 @@ pub async fn add_host_ca(
     Body(request): Body<NewHostCa>,
 ) -> Result<(StatusCode, Json<HostCa>), ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    Ok((StatusCode::CREATED, Json(state.console.add_host_ca(&permit, request).await?)))
+    Ok((StatusCode::CREATED, Json(state.console.hosts.add_host_ca(&permit, request).await?)))
 }
 
 /// What becomes of the hosts that are trusted by an authority.
@@ -55,7 +55,7 @@ pub async fn remove_host_ca(
     Params(query): Params<RemoveHostCa>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.remove_host_ca(&permit, &id, query.distrust).await?;
+    state.console.hosts.remove_host_ca(&permit, &id, query.distrust).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -68,5 +68,5 @@ pub async fn paste_known_hosts(
     Body(request): Body<KnownHostsLines>,
 ) -> Result<Json<LinesTaken>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    Ok(Json(state.console.paste_known_hosts(&permit, &request).await?))
+    Ok(Json(state.console.hosts.paste_known_hosts(&permit, &request).await?))
 }

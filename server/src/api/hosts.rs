@@ -107,7 +107,7 @@ pub async fn list_hosts(
     Params(query): Params<HostsQuery>,
 ) -> Result<Json<Vec<HostSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.filtered_hosts(&permit, &query.filter).await?))
+    Ok(Json(state.console.hosts.filtered_hosts(&permit, &query.filter).await?))
 }
 
 /// Registers hosts; their keys are fetched in the background.
@@ -120,7 +120,7 @@ pub async fn add_hosts(
 ) -> Result<(StatusCode, Json<Vec<HostSummary>>), ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
     let lines = KnownHostsLines { known_hosts: request.known_hosts, host_cas: request.host_cas };
-    Ok((StatusCode::CREATED, Json(state.console.add_hosts(&permit, request.hosts, None, &lines).await?)))
+    Ok((StatusCode::CREATED, Json(state.console.hosts.add_hosts(&permit, request.hosts, None, &lines).await?)))
 }
 
 /// One host with its facts.
@@ -132,7 +132,7 @@ pub async fn get_host(
     Id(id): Id<HostId>,
 ) -> Result<Json<HostSummary>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.host(&permit, &id).await?))
+    Ok(Json(state.console.hosts.host(&permit, &id).await?))
 }
 
 /// Changes where and how a host is reached.
@@ -147,9 +147,9 @@ pub async fn edit_host(
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
     let EditHost { name, target, jump, key, elevation } = request;
     let edit = quorate_core::HostEdit { name, target, jump, key, elevation, sudo_password: None };
-    state.console.edit_host(&permit, &id, edit).await?;
+    state.console.hosts.edit_host(&permit, &id, edit).await?;
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.host(&permit, &id).await?))
+    Ok(Json(state.console.hosts.host(&permit, &id).await?))
 }
 
 /// Replaces a host's labels, each as `key=value`; answers them as they are kept.
@@ -162,7 +162,7 @@ pub async fn set_host_labels(
     Body(labels): Body<Vec<String>>,
 ) -> Result<Json<Vec<String>>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    Ok(Json(state.console.set_host_labels(&permit, &id, &labels).await?))
+    Ok(Json(state.console.hosts.set_host_labels(&permit, &id, &labels).await?))
 }
 
 /// Which events.
@@ -190,7 +190,7 @@ pub async fn list_host_events(
     Params(query): Params<HistoryQuery>,
 ) -> Result<Json<Vec<HostEvent>>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.host_events(&permit, &id, query.before.as_deref(), query.limit).await?))
+    Ok(Json(state.console.hosts.host_events(&permit, &id, query.before.as_deref(), query.limit).await?))
 }
 
 /// Takes a host out of the console; the host is not touched.
@@ -202,7 +202,7 @@ pub async fn forget_host(
     Id(id): Id<HostId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.forget_host(&permit, &id).await?;
+    state.console.hosts.forget_host(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -215,9 +215,9 @@ pub async fn fetch_host_keys(
     Id(id): Id<HostId>,
 ) -> Result<Json<HostSummary>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.fetch_host_keys(&permit, &id).await?;
+    state.console.hosts.fetch_host_keys(&permit, &id).await?;
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.host(&permit, &id).await?))
+    Ok(Json(state.console.hosts.host(&permit, &id).await?))
 }
 
 /// Pins the keys with these fingerprints; compare them with what the host itself shows first.
@@ -230,9 +230,9 @@ pub async fn trust_host(
     Body(request): Body<TrustHost>,
 ) -> Result<Json<HostSummary>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.trust_host(&permit, &id, request.fingerprints).await?;
+    state.console.hosts.trust_host(&permit, &id, request.fingerprints).await?;
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.host(&permit, &id).await?))
+    Ok(Json(state.console.hosts.host(&permit, &id).await?))
 }
 
 /// Gathers a host's facts anew and answers them.
@@ -244,7 +244,7 @@ pub async fn check_host(
     Id(id): Id<HostId>,
 ) -> Result<Json<HostSummary>, ApiProblem> {
     let permit = caller.permit::<act::CheckHosts>(&state.console).await?;
-    Ok(Json(state.console.check_host(&permit, &id).await?))
+    Ok(Json(state.console.hosts.check_host(&permit, &id).await?))
 }
 
 /// The verdict on a host's facts.
@@ -256,7 +256,7 @@ pub async fn list_host_checks(
     Id(id): Id<HostId>,
 ) -> Result<Json<Vec<Check>>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.host_checks(&permit, &id).await?))
+    Ok(Json(state.console.hosts.host_checks(&permit, &id).await?))
 }
 
 /// What is still to be done on a host once it is back; the plan of `finish_removal` does one now.
@@ -268,7 +268,7 @@ pub async fn list_host_tasks(
     Id(id): Id<HostId>,
 ) -> Result<Json<Vec<HostTask>>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.host_tasks(&permit, &id).await?))
+    Ok(Json(state.console.operations.host_tasks(&permit, &id).await?))
 }
 
 /// Drops a task, so that nobody does it; the host is not touched.
@@ -280,7 +280,7 @@ pub async fn forget_host_task(
     Ids(id, task): Ids<HostId, HostTaskId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.forget_host_task(&permit, &id, &task).await?;
+    state.console.operations.forget_host_task(&permit, &id, &task).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -294,7 +294,7 @@ pub async fn set_sudo_password(
     Body(request): Body<SudoPassword>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.set_sudo_password(&permit, &id, request.password).await?;
+    state.console.hosts.set_sudo_password(&permit, &id, request.password).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -308,7 +308,7 @@ pub async fn place_ssh_key(
     Body(request): Body<LoginPassword>,
 ) -> Result<Json<PlacedKey>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    let placed = state.console.place_key(&permit, &id, &request.password).await?;
+    let placed = state.console.hosts.place_key(&permit, &id, &request.password).await?;
     Ok(Json(PlacedKey { placed }))
 }
 
@@ -316,5 +316,5 @@ pub async fn place_ssh_key(
 #[utoipa::path(get, path = "/api/v1/ssh-key", tag = "hosts", responses((status = 200, body = ConsoleKey)))]
 pub async fn get_ssh_key(State(state): State<AppState>, caller: Caller) -> Result<Json<ConsoleKey>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.console_key(&permit).await?))
+    Ok(Json(state.console.hosts.console_key(&permit).await?))
 }

@@ -87,8 +87,8 @@ pub async fn list_keys(
     Id(id): Id<ClusterId>,
     Params(query): Params<PageQuery>,
 ) -> Result<Json<KeyPage>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.keys_page(&permit, &query.read()?).await?))
+    let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.keys_page(&permit, &query.read()?).await?))
 }
 
 /// How far the console's index of a cluster's keys is. Asking starts it, and keeps it from being dropped.
@@ -99,8 +99,8 @@ pub async fn get_key_index(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<IndexState>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.key_index(&permit).await?))
+    let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.key_index(&permit).await?))
 }
 
 /// What is masked, what the audit trail says of keys, and how long changes can be taken back.
@@ -111,8 +111,8 @@ pub async fn get_key_settings(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<KeySettings>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.key_settings(&permit).await?))
+    let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.key_settings(&permit).await?))
 }
 
 /// Replaces these settings.
@@ -124,7 +124,7 @@ pub async fn set_key_settings(
     Id(id): Id<ClusterId>,
     Body(settings): Body<KeySettings>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit::<act::ManageKeys>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.set_key_settings(&permit, &settings).await?;
+    let permit = state.console.auth.permit::<act::ManageKeys>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.keys.set_key_settings(&permit, &settings).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -55,7 +55,7 @@ pub async fn label_hosts(
     if hosts.is_none() && filter.is_none() {
         return Err(Problem::field("filter", "Say which hosts: give hosts, or a filter").into());
     }
-    let changed = state.console.label_hosts(&permit, &HostsWanted { hosts, filter }, &set, &drop).await?;
+    let changed = state.console.hosts.label_hosts(&permit, &HostsWanted { hosts, filter }, &set, &drop).await?;
     Ok(Json(LabelledHosts { changed }))
 }
 
@@ -69,19 +69,19 @@ pub async fn check_hosts(
     Body(wanted): Body<HostsWanted>,
 ) -> Result<(StatusCode, Json<HostSweep>), ApiProblem> {
     let permit = caller.permit::<act::CheckHosts>(&state.console).await?;
-    Ok((StatusCode::ACCEPTED, Json(state.console.check_many_hosts(&permit, &wanted).await?)))
+    Ok((StatusCode::ACCEPTED, Json(state.console.hosts.check_many_hosts(&permit, &wanted).await?)))
 }
 
 /// How far the look at many hosts is, or what the last one since the console started came to.
 #[utoipa::path(get, path = "/api/v1/hosts/checks", tag = "hosts", responses((status = 200, body = HostSweep)))]
 pub async fn get_host_sweep(State(state): State<AppState>, caller: Caller) -> Result<Json<HostSweep>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.host_sweep(&permit)?))
+    Ok(Json(state.console.hosts.host_sweep(&permit)?))
 }
 
 /// Ends the look at many hosts: no other host is asked. Nothing happens where none goes on.
 #[utoipa::path(delete, path = "/api/v1/hosts/checks", tag = "hosts", responses((status = 200, body = HostSweep)))]
 pub async fn cancel_host_sweep(State(state): State<AppState>, caller: Caller) -> Result<Json<HostSweep>, ApiProblem> {
     let permit = caller.permit::<act::CheckHosts>(&state.console).await?;
-    Ok(Json(state.console.cancel_host_sweep(&permit).await?))
+    Ok(Json(state.console.hosts.cancel_host_sweep(&permit).await?))
 }

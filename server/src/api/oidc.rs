@@ -30,7 +30,7 @@ pub struct GivenOidc {
 #[utoipa::path(get, path = "/api/v1/single-sign-on", tag = "users", responses((status = 200, body = Oidc)))]
 pub async fn get_single_sign_on(State(state): State<AppState>, caller: Caller) -> Result<Json<Oidc>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
-    Ok(Json(state.console.oidc(&permit).await?))
+    Ok(Json(state.console.auth.oidc(&permit).await?))
 }
 
 /// Changes them. It takes a token with the scope `destructive`: whoever says which provider counts could be anybody.
@@ -42,7 +42,7 @@ pub async fn set_single_sign_on(
     Body(GivenOidc { settings, client_secret }): Body<GivenOidc>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    state.console.set_oidc(&permit, settings, client_secret).await?;
+    state.console.auth.set_oidc(&permit, settings, client_secret).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -55,5 +55,5 @@ pub async fn try_single_sign_on(
     Body(GivenOidc { settings, client_secret }): Body<GivenOidc>,
 ) -> Result<Json<OidcTried>, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    Ok(Json(state.console.try_oidc(&permit, settings, client_secret).await?))
+    Ok(Json(state.console.auth.try_oidc(&permit, settings, client_secret).await?))
 }

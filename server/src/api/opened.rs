@@ -27,8 +27,8 @@ pub async fn open_snapshot(
     caller: Caller,
     Id(id): Id<SnapshotId>,
 ) -> Result<(StatusCode, Json<OpenedSnapshot>), ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
-    Ok((StatusCode::ACCEPTED, Json(state.console.open_snapshot(&permit, &id).await?)))
+    let permit = state.console.auth.permit_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
+    Ok((StatusCode::ACCEPTED, Json(state.console.keys.open_snapshot(&permit, &id).await?)))
 }
 
 /// What is open or being opened.
@@ -39,7 +39,7 @@ pub async fn list_opened_snapshots(
     caller: Caller,
 ) -> Result<Json<Vec<OpenedSnapshot>>, ApiProblem> {
     let permit = caller.permit::<act::ReadSnapshots>(&state.console).await?;
-    Ok(Json(state.console.opened_snapshots(&permit).await?))
+    Ok(Json(state.console.keys.opened_snapshots(&permit).await?))
 }
 
 /// How far one is; asking keeps it open.
@@ -50,8 +50,8 @@ pub async fn get_opened_snapshot(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<OpenedSnapshot>, ApiProblem> {
-    let permit = state.console.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
-    Ok(Json(state.console.opened_snapshot(&permit, &id).await?))
+    let permit = state.console.auth.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
+    Ok(Json(state.console.keys.opened_snapshot(&permit, &id).await?))
 }
 
 /// Closes one.
@@ -62,8 +62,8 @@ pub async fn close_snapshot(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
-    state.console.close_snapshot(&permit, &id).await?;
+    let permit = state.console.auth.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
+    state.console.keys.close_snapshot(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -78,8 +78,8 @@ pub async fn take_keys_of_snapshot(
     Body(take): Body<TakeKeys>,
 ) -> Result<(StatusCode, Json<KeyFile>), ApiProblem> {
     // Ids of opened snapshots are known to be such only while they are open.
-    state.console.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
-    let from = state.console.permit::<act::ReadValues>(&caller.0, Scope::Keys(id, take.prefix.0.clone())).await?;
-    let to = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(take.cluster.clone())).await?;
-    Ok((StatusCode::CREATED, Json(state.console.keys_from_snapshot(&from, &to, &take).await?)))
+    state.console.auth.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
+    let from = state.console.auth.permit::<act::ReadValues>(&caller.0, Scope::Keys(id, take.prefix.0.clone())).await?;
+    let to = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(take.cluster.clone())).await?;
+    Ok((StatusCode::CREATED, Json(state.console.keys.keys_from_snapshot(&from, &to, &take).await?)))
 }

@@ -50,7 +50,7 @@ pub async fn list_operations(
     Params(query): Params<ListQuery>,
 ) -> Result<Json<Vec<OperationSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ViewOperations>(&state.console).await?;
-    Ok(Json(state.console.operations(&permit, query.cluster, query.before, query.limit).await?))
+    Ok(Json(state.console.operations.operations(&permit, query.cluster, query.before, query.limit).await?))
 }
 
 /// Starts a reviewed plan. 409 with the plan as it is now when the facts moved since. Where the plan says `second_person`, send a
@@ -89,8 +89,8 @@ async fn start(
     caller: &Caller,
     request: StartRequest,
 ) -> Result<(Option<OperationId>, Response), ApiProblem> {
-    let permit = state.console.permit_run(&caller.0, &request.kind, &request.params).await?;
-    Ok(match state.console.start(&permit, request).await? {
+    let permit = state.console.operations.permit_run(&caller.0, &request.kind, &request.params).await?;
+    Ok(match state.console.operations.start(&permit, request).await? {
         StartOutcome::Started { operation } => {
             let response = accepted(&operation);
             (Some(operation), response)
@@ -120,8 +120,8 @@ pub async fn get_operation(
     caller: Caller,
     Id(id): Id<OperationId>,
 ) -> Result<Json<OperationDetail>, ApiProblem> {
-    let permit = state.console.permit_operation::<act::ViewOperations>(&caller.0, &id).await?;
-    Ok(Json(state.console.operation(&permit, &id).await?))
+    let permit = state.console.auth.permit_operation::<act::ViewOperations>(&caller.0, &id).await?;
+    Ok(Json(state.console.operations.operation(&permit, &id).await?))
 }
 
 /// Where to go on.
@@ -142,8 +142,8 @@ pub async fn get_operation_output(
     Id(id): Id<OperationId>,
     Params(query): Params<AfterQuery>,
 ) -> Result<Json<Vec<OutputLine>>, ApiProblem> {
-    let permit = state.console.permit_operation::<act::ViewOperations>(&caller.0, &id).await?;
-    Ok(Json(state.console.output(&permit, &id, query.after).await?))
+    let permit = state.console.auth.permit_operation::<act::ViewOperations>(&caller.0, &id).await?;
+    Ok(Json(state.console.operations.output(&permit, &id, query.after).await?))
 }
 
 /// An operation's progress and output as server-sent events; each event's data is a `LiveMessage`. Output is replayed
@@ -168,7 +168,7 @@ async fn steer(
     id: &OperationId,
     choice: Choice,
 ) -> Result<Json<OperationSummary>, ApiProblem> {
-    Ok(Json(state.console.steer(&caller.0, id, choice).await?))
+    Ok(Json(state.console.operations.steer(&caller.0, id, choice).await?))
 }
 
 macro_rules! steering {

@@ -18,6 +18,6 @@ pub async fn make_plan(
     caller: Caller,
     Body(request): Body<PlanRequest>,
 ) -> Result<Json<PlanView>, ApiProblem> {
-    let permit = state.console.permit_run(&caller.0, &request.kind, &request.params).await?;
-    Ok(Json(state.console.plan(&permit, request).await?))
+    let permit = state.console.operations.permit_run(&caller.0, &request.kind, &request.params).await?;
+    Ok(Json(state.console.operations.plan(&permit, request).await?))
 }

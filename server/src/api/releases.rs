@@ -31,5 +31,5 @@ pub async fn list_releases(
     Params(query): Params<ReleaseQuery>,
 ) -> Result<Json<Vec<Offer>>, ApiProblem> {
     let permit = caller.permit::<act::RunDangerous>(&state.console).await?;
-    Ok(Json(state.console.offered_versions(&permit, &query.download_url).await?))
+    Ok(Json(state.console.hosts.offered_versions(&permit, &query.download_url).await?))
 }

@@ -35,8 +35,8 @@ pub async fn list_schedule_runs(
     caller: Caller,
     Params(query): Params<RunsQuery>,
 ) -> Result<Json<Vec<NextRun>>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewSnapshots>(&caller.0, Scope::Global).await?;
-    Ok(Json(state.console.schedule_runs(&permit, &query.cron, &query.time_zone)?))
+    let permit = state.console.auth.permit::<act::ViewSnapshots>(&caller.0, Scope::Global).await?;
+    Ok(Json(state.console.backups.schedule_runs(&permit, &query.cron, &query.time_zone)?))
 }
 
 /// The schedules of a cluster, oldest first.
@@ -47,8 +47,8 @@ pub async fn list_schedules(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<Vec<Schedule>>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.schedules(&permit).await?))
+    let permit = state.console.auth.permit::<act::ViewSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.backups.schedules(&permit).await?))
 }
 
 /// Makes a schedule.
@@ -60,8 +60,8 @@ pub async fn create_schedule(
     Id(id): Id<ClusterId>,
     Body(given): Body<NewSchedule>,
 ) -> Result<(StatusCode, Json<Schedule>), ApiProblem> {
-    let permit = state.console.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    Ok((StatusCode::CREATED, Json(state.console.create_schedule(&permit, given).await?)))
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    Ok((StatusCode::CREATED, Json(state.console.backups.create_schedule(&permit, given).await?)))
 }
 
 /// Changes a schedule; what is due is reckoned anew.
@@ -74,8 +74,8 @@ pub async fn edit_schedule(
     Ids(id, schedule): Ids<ClusterId, ScheduleId>,
     Body(given): Body<NewSchedule>,
 ) -> Result<Json<Schedule>, ApiProblem> {
-    let permit = state.console.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.edit_schedule(&permit, &schedule, given).await?))
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.backups.edit_schedule(&permit, &schedule, given).await?))
 }
 
 /// Drops a schedule; its snapshots stay.
@@ -86,7 +86,7 @@ pub async fn delete_schedule(
     caller: Caller,
     Ids(id, schedule): Ids<ClusterId, ScheduleId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.delete_schedule(&permit, &schedule).await?;
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.backups.delete_schedule(&permit, &schedule).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -12,5 +12,5 @@ use quorate_domain::serving::Serving;
 #[utoipa::path(get, path = "/api/v1/serving", tag = "console", responses((status = 200, body = Serving)))]
 pub async fn get_serving(State(state): State<AppState>, caller: Caller) -> Result<Json<Serving>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
-    Ok(Json(state.console.serving(&permit)))
+    Ok(Json(state.console.auth.serving(&permit)))
 }

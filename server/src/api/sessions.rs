@@ -19,7 +19,7 @@ pub async fn list_sessions(
     caller: Caller,
 ) -> Result<Json<Vec<SessionSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
-    Ok(Json(state.console.sessions(&permit, None, None).await?))
+    Ok(Json(state.console.auth.sessions(&permit, None, None).await?))
 }
 
 /// Those of one user.
@@ -31,7 +31,7 @@ pub async fn list_user_sessions(
     Id(id): Id<UserId>,
 ) -> Result<Json<Vec<SessionSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
-    Ok(Json(state.console.sessions(&permit, Some(&id), None).await?))
+    Ok(Json(state.console.auth.sessions(&permit, Some(&id), None).await?))
 }
 
 /// Ends all sessions of a user.
@@ -43,7 +43,7 @@ pub async fn end_user_sessions(
     Id(id): Id<UserId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    state.console.end_sessions(&permit, &id).await?;
+    state.console.auth.end_sessions(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -56,6 +56,6 @@ pub async fn end_session(
     Ids(id, session): Ids<UserId, SessionId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    state.console.end_session(&permit, &id, &session).await?;
+    state.console.auth.end_session(&permit, &id, &session).await?;
     Ok(StatusCode::NO_CONTENT)
 }

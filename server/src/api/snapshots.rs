@@ -88,7 +88,7 @@ pub async fn list_snapshots(
         Problem::field("after", "Give the `at` and the `id` of a page's last snapshot, as 1795000000000_sn-…")
     })?;
     let filter = SnapshotFilter { cluster, vault, state: wanted, after, ..SnapshotFilter::default() };
-    Ok(Json(state.console.snapshots(&permit, &filter, limit.unwrap_or(LIMIT)).await?))
+    Ok(Json(state.console.backups.snapshots(&permit, &filter, limit.unwrap_or(LIMIT)).await?))
 }
 
 /// Takes a snapshot in. The body is the database as `etcdctl snapshot save` writes it, or a member's copied `db` without etcd's digest
@@ -114,8 +114,8 @@ pub async fn get_snapshot(
     caller: Caller,
     Id(id): Id<SnapshotId>,
 ) -> Result<Json<Snapshot>, ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::ViewSnapshots>(&caller.0, &id).await?;
-    Ok(Json(state.console.snapshot(&permit, &id).await?))
+    let permit = state.console.auth.permit_snapshot::<act::ViewSnapshots>(&caller.0, &id).await?;
+    Ok(Json(state.console.backups.snapshot(&permit, &id).await?))
 }
 
 /// What lies beside a snapshot in its vault: its manifest, and the members' configurations, which may hold secrets.
@@ -126,8 +126,8 @@ pub async fn get_snapshot_bundle(
     caller: Caller,
     Id(id): Id<SnapshotId>,
 ) -> Result<Json<Bundle>, ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
-    Ok(Json(state.console.snapshot_bundle(&permit, &id).await?))
+    let permit = state.console.auth.permit_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
+    Ok(Json(state.console.backups.snapshot_bundle(&permit, &id).await?))
 }
 
 /// Deletes a snapshot with everything that lies beside it. One whose vault is not there stays, unless it is to be forgotten.
@@ -139,8 +139,8 @@ pub async fn delete_snapshot(
     Id(id): Id<SnapshotId>,
     Params(Deletion { forget }): Params<Deletion>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
-    state.console.delete_snapshot(&permit, &id, forget).await?;
+    let permit = state.console.auth.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
+    state.console.backups.delete_snapshot(&permit, &id, forget).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -168,8 +168,8 @@ pub async fn protect_snapshot(
     Id(id): Id<SnapshotId>,
     Body(Protection { protected }): Body<Protection>,
 ) -> Result<Json<Snapshot>, ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
-    Ok(Json(state.console.protect_snapshot(&permit, &id, protected).await?))
+    let permit = state.console.auth.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
+    Ok(Json(state.console.backups.protect_snapshot(&permit, &id, protected).await?))
 }
 
 /// Begins to read a failed one from its vault again, to its end; if it is whole it is good from then on. Ask for it again until its
@@ -181,8 +181,8 @@ pub async fn check_snapshot(
     caller: Caller,
     Id(id): Id<SnapshotId>,
 ) -> Result<(StatusCode, Json<Snapshot>), ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
-    Ok((StatusCode::ACCEPTED, Json(state.console.check_snapshot(&permit, &id).await?)))
+    let permit = state.console.auth.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
+    Ok((StatusCode::ACCEPTED, Json(state.console.backups.check_snapshot(&permit, &id).await?)))
 }
 
 /// Ends one that is being taken, or brought.
@@ -193,8 +193,8 @@ pub async fn cancel_snapshot(
     caller: Caller,
     Id(id): Id<SnapshotId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::TakeSnapshots>(&caller.0, &id).await?;
-    state.console.cancel_snapshot(&permit, &id).await?;
+    let permit = state.console.auth.permit_snapshot::<act::TakeSnapshots>(&caller.0, &id).await?;
+    state.console.backups.cancel_snapshot(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -207,8 +207,8 @@ pub async fn take_snapshot(
     Id(id): Id<ClusterId>,
     Body(TakeSnapshot { vault }): Body<TakeSnapshot>,
 ) -> Result<(StatusCode, Json<Snapshot>), ApiProblem> {
-    let permit = state.console.permit::<act::TakeSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    Ok((StatusCode::ACCEPTED, Json(state.console.take_snapshot(&permit, vault.as_ref()).await?)))
+    let permit = state.console.auth.permit::<act::TakeSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    Ok((StatusCode::ACCEPTED, Json(state.console.backups.take_snapshot(&permit, vault.as_ref()).await?)))
 }
 
 /// How the newest snapshots and drills of a cluster stand.
@@ -219,8 +219,8 @@ pub async fn get_cluster_backups(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<BackupHealth>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.backup_health(&permit).await?))
+    let permit = state.console.auth.permit::<act::ViewSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.backups.backup_health(&permit).await?))
 }
 
 /// The same of all clusters.
@@ -230,6 +230,6 @@ pub async fn list_backups(
     caller: Caller,
 ) -> Result<Json<Vec<ClusterBackups>>, ApiProblem> {
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
-    let all = state.console.backup_healths(&permit).await?;
+    let all = state.console.backups.backup_healths(&permit).await?;
     Ok(Json(all.into_iter().map(|(cluster, health)| ClusterBackups { cluster, health }).collect()))
 }

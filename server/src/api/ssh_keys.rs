@@ -9,7 +9,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use http::StatusCode;
-use quorate_core::{permit::act, ssh_keys::NewSshKey};
+use quorate_core::{hosts::ssh_keys::NewSshKey, permit::act};
 use quorate_domain::{SshKeyId, ssh_key::SshKey};
 use secrecy::SecretString;
 use serde::Deserialize;
@@ -44,7 +44,7 @@ pub struct AddSshAgent {
 #[utoipa::path(get, path = "/api/v1/ssh-keys", tag = "hosts", responses((status = 200, body = Vec<SshKey>)))]
 pub async fn list_ssh_keys(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<SshKey>>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
-    Ok(Json(state.console.ssh_keys(&permit).await?))
+    Ok(Json(state.console.hosts.ssh_keys(&permit).await?))
 }
 
 /// Opens a private key and keeps it sealed.
@@ -57,7 +57,7 @@ pub async fn import_ssh_key(
 ) -> Result<(StatusCode, Json<SshKey>), ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
     let ImportSshKey { name, private_key, passphrase } = request;
-    let key = state.console.import_ssh_key(&permit, NewSshKey { name, private_key, passphrase }).await?;
+    let key = state.console.hosts.import_ssh_key(&permit, NewSshKey { name, private_key, passphrase }).await?;
     Ok((StatusCode::CREATED, Json(key)))
 }
 
@@ -70,7 +70,7 @@ pub async fn add_ssh_agent(
     Body(request): Body<AddSshAgent>,
 ) -> Result<(StatusCode, Json<SshKey>), ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    let key = state.console.add_ssh_agent(&permit, request.name, request.socket).await?;
+    let key = state.console.hosts.add_ssh_agent(&permit, request.name, request.socket).await?;
     Ok((StatusCode::CREATED, Json(key)))
 }
 
@@ -83,6 +83,6 @@ pub async fn delete_ssh_key(
     Id(id): Id<SshKeyId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.delete_ssh_key(&permit, &id).await?;
+    state.console.hosts.delete_ssh_key(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -31,7 +31,7 @@ pub struct NewToken {
 #[utoipa::path(get, path = "/api/v1/tokens", tag = "tokens", responses((status = 200, body = Vec<TokenSummary>)))]
 pub async fn list_tokens(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<TokenSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ManageOwnTokens>(&state.console).await?;
-    Ok(Json(state.console.tokens(&permit).await?))
+    Ok(Json(state.console.auth.tokens(&permit).await?))
 }
 
 /// Makes a token for the caller's owner, or as an admin for a service user.
@@ -43,7 +43,7 @@ pub async fn create_token(
     Body(request): Body<CreateToken>,
 ) -> Result<(StatusCode, Json<NewToken>), ApiProblem> {
     let permit = caller.permit::<act::ManageOwnTokens>(&state.console).await?;
-    let (summary, token) = state.console.create_token(&permit, request).await?;
+    let (summary, token) = state.console.auth.create_token(&permit, request).await?;
     Ok((StatusCode::CREATED, Json(NewToken { summary, token: token.expose_secret().to_owned() })))
 }
 
@@ -56,6 +56,6 @@ pub async fn revoke_token(
     Id(id): Id<TokenId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageOwnTokens>(&state.console).await?;
-    state.console.revoke_token(&permit, &id).await?;
+    state.console.auth.revoke_token(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -51,7 +51,7 @@ pub struct ChangeUser {
 #[utoipa::path(get, path = "/api/v1/users", tag = "users", responses((status = 200, body = Vec<UserSummary>)))]
 pub async fn list_users(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<UserSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
-    Ok(Json(state.console.users(&permit).await?))
+    Ok(Json(state.console.auth.users(&permit).await?))
 }
 
 /// Invites a user; the answer holds the one-time code for `/invite`.
@@ -63,7 +63,7 @@ pub async fn invite_user(
     Body(request): Body<InviteUser>,
 ) -> Result<(StatusCode, Json<OneTimeCode>), ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    Ok((StatusCode::CREATED, Json(state.console.invite_user(&permit, &request.name, request.role).await?)))
+    Ok((StatusCode::CREATED, Json(state.console.auth.invite_user(&permit, &request.name, request.role).await?)))
 }
 
 /// Makes a service user: a program that never logs in and works with its tokens. It is changed and deleted as users are.
@@ -75,7 +75,7 @@ pub async fn add_service_user(
     Body(request): Body<AddServiceUser>,
 ) -> Result<(StatusCode, Json<UserSummary>), ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    let added = state.console.add_service_user(&permit, &request.name, request.role).await?;
+    let added = state.console.auth.add_service_user(&permit, &request.name, request.role).await?;
     Ok((StatusCode::CREATED, Json(added)))
 }
 
@@ -91,10 +91,10 @@ pub async fn change_user(
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
     let mut changed = None;
     if let Some(role) = request.role {
-        changed = Some(state.console.set_role(&permit, &id, role).await?);
+        changed = Some(state.console.auth.set_role(&permit, &id, role).await?);
     }
     if let Some(disabled) = request.disabled {
-        changed = Some(state.console.set_disabled(&permit, &id, disabled).await?);
+        changed = Some(state.console.auth.set_disabled(&permit, &id, disabled).await?);
     }
     let nothing = || Problem::new(ProblemKind::Invalid, "Say what to change: role, disabled, or both");
     Ok(Json(changed.ok_or_else(nothing)?))
@@ -109,7 +109,7 @@ pub async fn reset_user_password(
     Id(id): Id<UserId>,
 ) -> Result<Json<OneTimeCode>, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    Ok(Json(state.console.reset_password(&permit, &id).await?))
+    Ok(Json(state.console.auth.reset_password(&permit, &id).await?))
 }
 
 /// Deletes a user, or withdraws an invitation; sessions, codes and tokens go along.
@@ -121,7 +121,7 @@ pub async fn delete_user(
     Id(id): Id<UserId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    state.console.delete_user(&permit, &id).await?;
+    state.console.auth.delete_user(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -134,7 +134,7 @@ pub async fn list_cluster_roles(
     Id(id): Id<UserId>,
 ) -> Result<Json<Vec<RoleIn>>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
-    Ok(Json(state.console.cluster_roles(&permit, &id).await?))
+    Ok(Json(state.console.auth.cluster_roles(&permit, &id).await?))
 }
 
 /// Replaces them; all sessions of the user end. Where the role is `none`, the cluster is not there for the user.
@@ -147,7 +147,7 @@ pub async fn set_cluster_roles(
     Body(roles): Body<Vec<RoleIn>>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    state.console.set_cluster_roles(&permit, &id, &roles).await?;
+    state.console.auth.set_cluster_roles(&permit, &id, &roles).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -160,7 +160,7 @@ pub async fn reset_second_factor(
     Id(id): Id<UserId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    state.console.reset_second_factor(&permit, &id).await?;
+    state.console.auth.reset_second_factor(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -168,7 +168,7 @@ pub async fn reset_second_factor(
 #[utoipa::path(get, path = "/api/v1/login-policy", tag = "users", responses((status = 200, body = LoginPolicy)))]
 pub async fn get_login_policy(State(state): State<AppState>, caller: Caller) -> Result<Json<LoginPolicy>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
-    Ok(Json(state.console.login_policy(&permit).await?))
+    Ok(Json(state.console.auth.login_policy(&permit).await?))
 }
 
 /// Changes it; whoever is logged in stays so.
@@ -180,6 +180,6 @@ pub async fn set_login_policy(
     Body(policy): Body<LoginPolicy>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    state.console.set_login_policy(&permit, policy).await?;
+    state.console.auth.set_login_policy(&permit, policy).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use http::StatusCode;
-use quorate_core::{permit::act, vaults::NewVaultSecrets};
+use quorate_core::{backups::storage::NewVaultSecrets, permit::act};
 use quorate_domain::{
     VaultId,
     snapshots::{NewVault, Vault, VaultPlace},
@@ -54,7 +54,7 @@ impl GivenVault {
 #[utoipa::path(get, path = "/api/v1/vaults", tag = "snapshots", responses((status = 200, body = Vec<Vault>)))]
 pub async fn list_vaults(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<Vault>>, ApiProblem> {
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
-    Ok(Json(state.console.vaults(&permit).await?))
+    Ok(Json(state.console.backups.vaults(&permit).await?))
 }
 
 /// Makes a vault, after its place was tried.
@@ -67,7 +67,7 @@ pub async fn create_vault(
 ) -> Result<(StatusCode, Json<Vault>), ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
     let (new, secrets) = given.split();
-    Ok((StatusCode::CREATED, Json(state.console.create_vault(&permit, new, secrets).await?)))
+    Ok((StatusCode::CREATED, Json(state.console.backups.create_vault(&permit, new, secrets).await?)))
 }
 
 /// One vault.
@@ -79,7 +79,7 @@ pub async fn get_vault(
     Id(id): Id<VaultId>,
 ) -> Result<Json<Vault>, ApiProblem> {
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
-    Ok(Json(state.console.vault(&permit, &id).await?))
+    Ok(Json(state.console.backups.vault(&permit, &id).await?))
 }
 
 /// Changes a vault, after its place was tried with what is new.
@@ -93,7 +93,7 @@ pub async fn edit_vault(
 ) -> Result<Json<Vault>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
     let (new, secrets) = given.split();
-    Ok(Json(state.console.edit_vault(&permit, &id, new, secrets).await?))
+    Ok(Json(state.console.backups.edit_vault(&permit, &id, new, secrets).await?))
 }
 
 /// Forgets a vault that has no snapshots and no schedules; what lies in it stays there.
@@ -105,7 +105,7 @@ pub async fn delete_vault(
     Id(id): Id<VaultId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    state.console.delete_vault(&permit, &id).await?;
+    state.console.backups.delete_vault(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -118,5 +118,5 @@ pub async fn try_vault(
     Id(id): Id<VaultId>,
 ) -> Result<Json<Vault>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    Ok(Json(state.console.try_vault(&permit, &id).await?))
+    Ok(Json(state.console.backups.try_vault(&permit, &id).await?))
 }

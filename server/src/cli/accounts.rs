@@ -139,11 +139,11 @@ pub(super) async fn user(command: User, settings: &Settings) -> Result<(), Start
     match command {
         User::Add { name, role, password_stdin } => {
             let password = read_password(password_stdin)?;
-            console(settings).await?.add_user(&name, role, password).await?;
+            console(settings).await?.auth.add_user(&name, role, password).await?;
         }
         User::Passwd { name, password_stdin } => {
             let password = read_password(password_stdin)?;
-            console(settings).await?.set_password(&name, password).await?;
+            console(settings).await?.auth.set_password(&name, password).await?;
         }
         other => change(other, &console(settings).await?).await?,
     }
@@ -152,27 +152,29 @@ pub(super) async fn user(command: User, settings: &Settings) -> Result<(), Start
 
 /// What is done by the methods that the browser and the API use, with a permit of whoever sits at this shell.
 async fn change(command: User, console: &Console) -> Result<(), StartError> {
-    let permit = console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await?;
+    let permit = console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await?;
     match command {
         User::AddService { name, role } => {
-            console.add_service_user(&permit, &name, role).await?;
+            console.auth.add_service_user(&permit, &name, role).await?;
         }
         User::SetRole { name, role } => {
-            console.set_role(&permit, &console.user_named(&name).await?, role).await?;
+            console.auth.set_role(&permit, &console.auth.user_named(&name).await?, role).await?;
         }
         User::SetClusterRole { name, cluster, role } => {
             set_cluster_role(console, &permit, &name, &cluster, role).await?;
         }
         User::Enable { name } => {
-            console.set_disabled(&permit, &console.user_named(&name).await?, false).await?;
+            console.auth.set_disabled(&permit, &console.auth.user_named(&name).await?, false).await?;
         }
         User::Disable { name } => {
-            console.set_disabled(&permit, &console.user_named(&name).await?, true).await?;
+            console.auth.set_disabled(&permit, &console.auth.user_named(&name).await?, true).await?;
         }
-        User::ResetTotp { name } => console.reset_second_factor(&permit, &console.user_named(&name).await?).await?,
-        User::Unlock { name } => console.unlock_user(&permit, &console.user_named(&name).await?).await?,
+        User::ResetTotp { name } => {
+            console.auth.reset_second_factor(&permit, &console.auth.user_named(&name).await?).await?
+        }
+        User::Unlock { name } => console.auth.unlock_user(&permit, &console.auth.user_named(&name).await?).await?,
         User::EndSessions { name } => {
-            console.end_sessions(&permit, &console.user_named(&name).await?).await?;
+            console.auth.end_sessions(&permit, &console.auth.user_named(&name).await?).await?;
         }
         User::RequireTotp { of } => {
             let second_factor = match of {
@@ -180,7 +182,7 @@ async fn change(command: User, console: &Console) -> Result<(), StartError> {
                 Asked::Admins => RequiredFor::Admins,
                 Asked::Everyone => RequiredFor::Everyone,
             };
-            console.set_login_policy(&permit, LoginPolicy { second_factor }).await?;
+            console.auth.set_login_policy(&permit, LoginPolicy { second_factor }).await?;
         }
         User::List => list(console).await?,
         User::Sessions => sessions(console).await?,
@@ -196,18 +198,18 @@ async fn set_cluster_role(
     cluster: &str,
     role: ClusterChoice,
 ) -> Result<(), StartError> {
-    let user = console.user_named(name).await?;
-    let cluster = console.cluster_named(cluster).await?;
-    let view = console.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
-    let mut roles = console.cluster_roles(&view, &user).await?;
+    let user = console.auth.user_named(name).await?;
+    let cluster = console.auth.cluster_named(cluster).await?;
+    let view = console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
+    let mut roles = console.auth.cluster_roles(&view, &user).await?;
     roles.retain(|of| of.cluster != cluster);
     roles.extend(role.0.map(|role| RoleIn { cluster, role }));
-    Ok(console.set_cluster_roles(permit, &user, &roles).await?)
+    Ok(console.auth.set_cluster_roles(permit, &user, &roles).await?)
 }
 
 async fn list(console: &Console) -> Result<(), StartError> {
-    let permit = console.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
-    for user in console.users(&permit).await? {
+    let permit = console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
+    for user in console.auth.users(&permit).await? {
         let clusters: Vec<String> = user.clusters.iter().map(|of| format!("{}={}", of.cluster, of.role)).collect();
         let state = match user.state {
             UserState::Invited => "invited",
@@ -223,8 +225,8 @@ async fn list(console: &Console) -> Result<(), StartError> {
 }
 
 async fn sessions(console: &Console) -> Result<(), StartError> {
-    let permit = console.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
-    for session in console.sessions(&permit, None, None).await? {
+    let permit = console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
+    for session in console.auth.sessions(&permit, None, None).await? {
         let (since, seen) = (session.since.to_utc_text(), session.seen.to_utc_text());
         println!("{}\t{since}\t{seen}\t{}\t{}", session.name, session.source, session.browser);
     }

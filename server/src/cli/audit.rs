@@ -24,8 +24,8 @@ impl Audit {
     pub(super) async fn run(self, settings: &Settings) -> Result<ExitCode, StartError> {
         let Self::Verify { from_anchor } = self;
         let console = super::accounts::console(settings).await?;
-        let permit = console.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await?;
-        let verdict = console.verify_audit(&permit, &from_anchor).await?;
+        let permit = console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await?;
+        let verdict = console.audit.verify_audit(&permit, &from_anchor).await?;
         println!("{}.", verdict.text);
         if !verdict.head.is_empty() {
             let what = if verdict.is_whole() { "head" } else { "last row that fits" };

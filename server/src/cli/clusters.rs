@@ -25,8 +25,8 @@ impl Cluster {
         let console = console(settings).await?;
         match self {
             Self::TwoPersonRuleOff { cluster, reason } => {
-                let id = console.cluster_named(&cluster).await?;
-                Ok(console.switch_two_persons_off(&id, &reason).await?)
+                let id = console.auth.cluster_named(&cluster).await?;
+                Ok(console.operations.switch_two_persons_off(&id, &reason).await?)
             }
         }
     }

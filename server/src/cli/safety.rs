@@ -67,11 +67,11 @@ impl Backup {
         let store = serve::open_as_it_is(settings).await?;
         let console = serve::console(store, settings, Arc::new(SystemClock));
         if let Some(target) = &self.to {
-            let copy = console.copy_database().await?;
+            let copy = console.backups.copy_database().await?;
             write(&copy, target)?;
             say_written(&copy, target);
             // A database that cannot be written can be copied all the same.
-            if let Err(error) = console.note_copy_by_cli(&copy, &name_of(target)).await {
+            if let Err(error) = console.backups.note_copy_by_cli(&copy, &name_of(target)).await {
                 eprintln!(
                     "quorate: the copy is there, but the console could not note it: {}",
                     serve::told(&error.into())
@@ -79,7 +79,7 @@ impl Backup {
             }
         }
         if let Some(vault) = &self.vault {
-            let backup = console.back_up_console_by_cli(vault).await?;
+            let backup = console.backups.back_up_console_by_cli(vault).await?;
             say_kept(&backup, vault)?;
         }
         Ok(())

@@ -53,10 +53,10 @@ pub(super) async fn token(command: Token, settings: &Settings) -> Result<(), Sta
         Token::Create { name, role, destructive, cluster, expires, user } => {
             let mut clusters = Vec::new();
             for name in &cluster {
-                clusters.push(console.cluster_named(name).await?);
+                clusters.push(console.auth.cluster_named(name).await?);
             }
             let wanted = CreateToken { destructive, clusters, expires, ..CreateToken::new(name, role) };
-            let (summary, token) = console.create_token_for(user.as_deref(), wanted).await?;
+            let (summary, token) = console.auth.create_token_for(user.as_deref(), wanted).await?;
             match summary.expires_at {
                 Some(end) => eprintln!("quorate: this token ends on {}", end.to_utc_text()),
                 None => eprintln!("quorate: this token has no end; revoke it when nothing needs it any more"),
@@ -65,17 +65,17 @@ pub(super) async fn token(command: Token, settings: &Settings) -> Result<(), Sta
         }
         Token::List => list(&console).await?,
         Token::Revoke { id } => {
-            let permit = console.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await?;
-            console.revoke_token(&permit, &id).await?;
+            let permit = console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await?;
+            console.auth.revoke_token(&permit, &id).await?;
         }
     }
     Ok(())
 }
 
 async fn list(console: &Console) -> Result<(), StartError> {
-    let permit = console.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await?;
+    let permit = console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await?;
     let now = console.now();
-    for token in console.tokens(&permit).await? {
+    for token in console.auth.tokens(&permit).await? {
         let clusters: Vec<String> = token.clusters.iter().map(ToString::to_string).collect();
         let clusters = if clusters.is_empty() { "all".to_owned() } else { clusters.join(",") };
         let end = match (token.expires_at, token.standing(now)) {

@@ -10,7 +10,7 @@ use axum::{
     response::Response,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use quorate_core::{Console, CoreError, KNOWN_SECONDS, sessions::HALFWAY_MILLIS};
+use quorate_core::{Console, CoreError, KNOWN_SECONDS, auth::sessions::HALFWAY_MILLIS};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fmt,
@@ -93,7 +93,7 @@ impl Jar {
         kept: Kept,
     ) -> Result<Option<T>, CoreError> {
         match self.text(kept) {
-            Some(text) => console.vouched(kept.word(), &text).await,
+            Some(text) => console.auth.vouched(kept.word(), &text).await,
             None => Ok(None),
         }
     }
@@ -108,7 +108,7 @@ impl Jar {
         kept: Kept,
         what: &(impl Serialize + Sync),
     ) -> Result<bool, CoreError> {
-        let text = console.vouch(kept.word(), what).await?;
+        let text = console.auth.vouch(kept.word(), what).await?;
         let fits = text.len() <= VALUE_MAX;
         if fits {
             self.put(kept, &text);

@@ -3,7 +3,7 @@
 
 use super::{ABSOLUTE_MILLIS, IDLE_MILLIS, KEY, Login};
 use async_trait::async_trait;
-use quorate_core::{Console, error::chain, sessions::HALFWAY_MILLIS};
+use quorate_core::{Console, auth::sessions::HALFWAY_MILLIS, error::chain};
 use quorate_domain::{SessionId, Timestamp};
 use quorate_store::SessionRow;
 use std::{collections::HashMap, fmt};
@@ -83,7 +83,7 @@ fn login_of(data: &Data) -> Option<Login> {
 /// # Errors
 /// The storage failed.
 pub async fn note_seen(console: &Console, id: &Id) -> Result<()> {
-    let Some(row) = console.session(&row_id(id)).await.map_err(|error| failed(&error))? else { return Ok(()) };
+    let Some(row) = console.auth.session(&row_id(id)).await.map_err(|error| failed(&error))? else { return Ok(()) };
     let Ok(mut data) = serde_json::from_slice::<Data>(&row.data) else { return Ok(()) };
     let Some(login) = login_of(&data) else { return Ok(()) };
     let login = serde_json::to_value(Login { seen: console.now(), ..login });
@@ -101,7 +101,7 @@ pub async fn renew(console: &Console, before: &Id, login: &Login) -> Result<Opti
     let login = serde_json::to_value(login).map_err(|error| Error::Encode(error.to_string()))?;
     let (id, data) = (Id::default(), Data::from([(KEY.to_owned(), login)]));
     let row = Sessions::new(console.clone()).row(&Record { id, data, expiry_date: OffsetDateTime::UNIX_EPOCH })?;
-    let goes_on = console.renew_session(&row_id(before), &row).await.map_err(|error| failed(&error))?;
+    let goes_on = console.auth.renew_session(&row_id(before), &row).await.map_err(|error| failed(&error))?;
     Ok(goes_on.then_some(id))
 }
 

@@ -42,10 +42,10 @@ pub async fn exported(
     filter: &AuditFilter,
     query: &AuditFileQuery,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.permit::<act::ViewAudit>(actor, Scope::Global).await?;
+    let permit = state.console.auth.permit::<act::ViewAudit>(actor, Scope::Global).await?;
     let format = query.format.as_deref().unwrap_or("ndjson").parse::<AuditFormat>();
     let format = format.map_err(|why| Problem::field("format", why))?;
-    let parts = state.console.export_audit(&permit, filter, format).await?;
+    let parts = state.console.audit.export_audit(&permit, filter, format).await?;
     let headers = [
         (header::CONTENT_TYPE, format.content_type().to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"audit.{}\"", format.extension())),

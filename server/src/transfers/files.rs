@@ -84,10 +84,10 @@ pub async fn kept(
     query: &UploadQuery,
     body: Body,
 ) -> Result<KeyFile, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(actor, Scope::Cluster(cluster)).await?;
+    let permit = state.console.auth.permit::<act::WriteKeys>(actor, Scope::Cluster(cluster)).await?;
     let format = query.format.as_deref().map(str::parse::<FileFormat>).transpose();
     let format = format.map_err(|unknown| Problem::field("format", unknown.to_string()))?;
-    Ok(state.console.keep_key_file(&permit, &query.name, format, body.into_data_stream()).await?)
+    Ok(state.console.keys.keep_key_file(&permit, &query.name, format, body.into_data_stream()).await?)
 }
 
 /// Keys and values below a prefix, to be saved.
@@ -108,8 +108,8 @@ pub async fn exported(
     query: &ExportQuery,
 ) -> Result<Response, ApiProblem> {
     let scope = Scope::Keys(cluster, query.prefix.0.clone());
-    let permit = state.console.permit::<act::ReadValues>(actor, scope).await?;
-    let export = state.console.export_keys(&permit, query).await?;
+    let permit = state.console.auth.permit::<act::ReadValues>(actor, scope).await?;
+    let export = state.console.keys.export_keys(&permit, query).await?;
     let headers = [
         (header::CONTENT_TYPE, query.format.content_type().to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"keys.{}\"", query.format.extension())),
@@ -138,8 +138,8 @@ pub async fn downloaded(
     file: &KeyFileId,
     query: &DownloadQuery,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.permit::<act::ReadValues>(actor, Scope::Cluster(cluster)).await?;
-    let download = state.console.download_key_file(&permit, file, query.reveal).await?;
+    let permit = state.console.auth.permit::<act::ReadValues>(actor, Scope::Cluster(cluster)).await?;
+    let download = state.console.keys.download_key_file(&permit, file, query.reveal).await?;
     let format = FileFormat::Ndjson;
     let headers = [
         (header::CONTENT_TYPE, format.content_type().to_owned()),

@@ -47,8 +47,8 @@ pub async fn value(
 ) -> Result<Response, ApiProblem> {
     let query = ValueQuery { key, revision, form: None, all: true, reveal };
     let scope = Scope::Keys(id, query.key.0.clone());
-    let permit = state.console.permit::<act::ReadValues>(&actor.known()?, scope).await?;
-    let bytes = state.console.value_bytes(&permit, &query).await?;
+    let permit = state.console.auth.permit::<act::ReadValues>(&actor.known()?, scope).await?;
+    let bytes = state.console.keys.value_bytes(&permit, &query).await?;
     Ok(attachment(&query.key, bytes))
 }
 

@@ -19,8 +19,8 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use http_range_header::parse_range_header;
 use quorate_core::{
     actor::Actor,
+    backups::snapshots::{NewUpload, Wanted},
     permit::act,
-    snapshots::{NewUpload, Wanted},
 };
 use quorate_domain::{ClusterId, Scope, SnapshotId, VaultId, snapshots::Snapshot};
 use serde::Deserialize;
@@ -77,11 +77,11 @@ pub async fn uploaded(
     body: Body,
 ) -> Result<Snapshot, ApiProblem> {
     let scope = query.cluster.clone().map_or(Scope::Global, Scope::Cluster);
-    let permit = state.console.permit::<act::ManageSnapshots>(actor, scope).await?;
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(actor, scope).await?;
     let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     let SnapshotUpload { cluster, vault, name } = query;
     let new = NewUpload { cluster, vault, name, bytes: length };
-    Ok(state.console.upload_snapshot(&permit, new, body.into_data_stream()).await?)
+    Ok(state.console.backups.upload_snapshot(&permit, new, body.into_data_stream()).await?)
 }
 
 /// A snapshot on its way to whoever may have it.
@@ -92,8 +92,8 @@ pub async fn downloaded(
     method: &Method,
     headers: &HeaderMap,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.permit_snapshot::<act::ReadSnapshots>(actor, id).await?;
-    let download = state.console.download_snapshot(&permit, id).await?;
+    let permit = state.console.auth.permit_snapshot::<act::ReadSnapshots>(actor, id).await?;
+    let download = state.console.backups.download_snapshot(&permit, id).await?;
     let (tag, bytes) = (download.tag(), download.bytes());
     let mut answer = HeaderMap::new();
     let mut set = |name, value: &str| {

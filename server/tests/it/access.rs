@@ -349,7 +349,7 @@ async fn in_a_cluster_with_a_role_of_its_own_that_one_counts_and_everywhere_else
         let strongest = there.role().map_or(role, |there| there.max(role));
         let name = format!("{role}-{there}");
         let wanted = CreateToken { destructive: true, ..CreateToken::new(name, strongest) };
-        let made = app.console.create_token_for(Some(role.as_str()), wanted).await;
+        let made = app.console.auth.create_token_for(Some(role.as_str()), wanted).await;
         let token = made.expect("a token").1;
         // About an opened snapshot and a cluster at once.
         for row in table().into_iter().filter(|row| row.id != "take_keys_of_snapshot") {

@@ -19,7 +19,7 @@ impl Keys {
         assert_eq!(status, StatusCode::CONFLICT, "nobody else could approve: {problem}");
         keys.app.add_user("second", Role::Admin).await;
         let wanted = CreateToken { destructive: true, ..CreateToken::new("second", Role::Admin) };
-        let second = keys.app.console.create_token_for(Some("second"), wanted).await;
+        let second = keys.app.console.auth.create_token_for(Some("second"), wanted).await;
         let second = second.expect("a token").1.expose_secret().to_owned();
         let (status, now) = outcome(keys.asked(Role::Admin, Method::PUT, "/two-person-rule", &[]).json(&on)).await;
         assert_eq!((status, now), (StatusCode::OK, json!({"on": true, "request": null})));

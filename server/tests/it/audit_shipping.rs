@@ -40,8 +40,8 @@ async fn free() -> SocketAddr {
 
 /// The newest rows and how sending goes, asked in a way that leaves no row.
 async fn page(app: &App) -> AuditPage {
-    let permit = app.console.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.audit_page(&permit, None, 200).await.expect("a page")
+    let permit = app.console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
+    app.console.audit.audit_page(&permit, None, 200).await.expect("a page")
 }
 
 /// The frames of RFC 6587 in a stream that ends.

@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 #[tokio::test(flavor = "multi_thread")]
 async fn the_set_up_code_makes_one_admin_and_is_spent() {
     let app = App::start().await;
-    let code = app.console.issue_setup_code().await.expect("code").expect("no user yet").code;
+    let code = app.console.auth.issue_setup_code().await.expect("code").expect("no user yet").code;
     let browser = app.browser();
     let wrong =
         browser.form("setup", &[("code", "aaaa-bbbb-cccc-dddd"), ("name", "anna"), ("password", PASSWORD)]).await;
@@ -28,14 +28,14 @@ async fn the_set_up_code_makes_one_admin_and_is_spent() {
     });
     let ok = [one.status(), other].iter().filter(|status| **status == StatusCode::OK).count();
     assert_eq!(ok, 1, "two who try at once get one account between them");
-    assert!(!app.console.setup_needed().await.expect("setup"));
-    assert!(app.console.issue_setup_code().await.expect("code").is_none());
+    assert!(!app.console.auth.setup_needed().await.expect("setup"));
+    assert!(app.console.auth.issue_setup_code().await.expect("code").is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_up_code_ends_after_half_an_hour() {
     let app = App::start().await;
-    let code = app.console.issue_setup_code().await.expect("code").expect("no user yet").code;
+    let code = app.console.auth.issue_setup_code().await.expect("code").expect("no user yet").code;
     app.clock.advance(30 * 60 * 1000 + 1);
     let late = app.browser().form("setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
     assert_eq!(late.status(), StatusCode::UNPROCESSABLE_ENTITY);
@@ -60,8 +60,8 @@ async fn pages_lead_to_the_way_in() {
 async fn unknown_names_and_wrong_passwords_get_one_answer() {
     let app = App::with_users().await;
     let disabled = app.user_id("viewer").await;
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.set_disabled(&permit, &disabled, true).await.expect("disabled");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    app.console.auth.set_disabled(&permit, &disabled, true).await.expect("disabled");
     let mut answers = Vec::new();
     for (name, password) in [("admin", "wrong password 1"), ("nobody", PASSWORD), ("viewer", PASSWORD)] {
         let response = app.browser().log_in(name, password).await;
@@ -245,7 +245,7 @@ async fn sessions_end_when_idle_and_after_twelve_hours_whatever_happens() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_end_with_the_password_the_role_and_the_account() {
     let app = App::with_users().await;
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let (one, two) = (app.logged_in("operator").await, app.logged_in("operator").await);
     let change = json!({"current": PASSWORD, "new": "river glass mint oak"});
     assert_eq!(one.rpc("change_password", change).await.status(), StatusCode::OK);
@@ -254,10 +254,10 @@ async fn sessions_end_with_the_password_the_role_and_the_account() {
     let browser = app.browser();
     assert_eq!(browser.log_in("operator", "river glass mint oak").await.status(), StatusCode::OK);
     let operator = app.user_id("operator").await;
-    app.console.set_role(&permit, &operator, Role::Viewer).await.expect("role");
+    app.console.auth.set_role(&permit, &operator, Role::Viewer).await.expect("role");
     assert!(browser.who().await.is_none(), "another role ends sessions");
     assert_eq!(browser.log_in("operator", "river glass mint oak").await.status(), StatusCode::OK);
-    app.console.set_disabled(&permit, &operator, true).await.expect("disabled");
+    app.console.auth.set_disabled(&permit, &operator, true).await.expect("disabled");
     assert!(browser.who().await.is_none(), "disabling ends sessions");
     assert_eq!(browser.log_in("operator", "river glass mint oak").await.status(), StatusCode::UNAUTHORIZED);
 }
@@ -265,12 +265,12 @@ async fn sessions_end_with_the_password_the_role_and_the_account() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_admin_cannot_be_taken_away() {
     let app = App::with_users().await;
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let admin = app.user_id("admin").await;
-    assert!(app.console.set_role(&permit, &admin, Role::Operator).await.is_err());
-    assert!(app.console.set_disabled(&permit, &admin, true).await.is_err());
+    assert!(app.console.auth.set_role(&permit, &admin, Role::Operator).await.is_err());
+    assert!(app.console.auth.set_disabled(&permit, &admin, true).await.is_err());
     app.add_user("second", Role::Admin).await;
-    assert!(app.console.set_disabled(&permit, &admin, true).await.is_ok());
+    assert!(app.console.auth.set_disabled(&permit, &admin, true).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -290,17 +290,18 @@ async fn an_invited_user_chooses_a_password_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_given_again_counts_for_five_minutes() {
     let app = App::with_users().await;
-    let entered = app.console.login("admin", SecretString::from(PASSWORD), "", None).await.expect("login");
+    let entered = app.console.auth.login("admin", SecretString::from(PASSWORD), "", None).await.expect("login");
     let Entered::In(who) = entered else { panic!("no second factor") };
     let actor = |until| async move { until };
-    let fresh = app.console.actor_for_session(&who.user, who.auth_epoch, None, "").await.expect("read").expect("actor");
-    assert!(app.console.check_dangerous(&fresh, "x").await.is_err());
-    assert!(app.console.reauthenticate(&fresh, SecretString::from("wrong password 1"), None).await.is_err());
-    let until = app.console.reauthenticate(&fresh, SecretString::from(PASSWORD), None).await.expect("until");
+    let fresh =
+        app.console.auth.actor_for_session(&who.user, who.auth_epoch, None, "").await.expect("read").expect("actor");
+    assert!(app.console.auth.check_dangerous(&fresh, "x").await.is_err());
+    assert!(app.console.auth.reauthenticate(&fresh, SecretString::from("wrong password 1"), None).await.is_err());
+    let until = app.console.auth.reauthenticate(&fresh, SecretString::from(PASSWORD), None).await.expect("until");
     let until = actor(until).await;
-    let proven = app.console.actor_for_session(&who.user, who.auth_epoch, Some(until), "").await.expect("read");
+    let proven = app.console.auth.actor_for_session(&who.user, who.auth_epoch, Some(until), "").await.expect("read");
     let proven = proven.expect("actor");
-    assert!(app.console.check_dangerous(&proven, "x").await.is_ok());
+    assert!(app.console.auth.check_dangerous(&proven, "x").await.is_ok());
     app.clock.advance(5 * 60 * 1000);
-    assert!(app.console.check_dangerous(&proven, "x").await.is_err());
+    assert!(app.console.auth.check_dangerous(&proven, "x").await.is_err());
 }

@@ -54,8 +54,8 @@ async fn finish(browser: &Browser<'_>, code: &str) -> StatusCode {
 }
 
 async fn require(app: &App, of: RequiredFor) {
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.set_login_policy(&permit, LoginPolicy { second_factor: of }).await.expect("set");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    app.console.auth.set_login_policy(&permit, LoginPolicy { second_factor: of }).await.expect("set");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,13 +149,13 @@ async fn halfway_ends_soon_and_with_what_it_was_proved_for() {
     let late = halfway(&app, "operator", "code").await;
     app.clock.advance(10 * 60 * 1000);
     assert_eq!(finish(&late, &code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED, "too late");
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let user = app.user_id("operator").await;
     let changed = halfway(&app, "operator", "code").await;
-    app.console.end_sessions(&permit, &user).await.expect("ended");
+    app.console.auth.end_sessions(&permit, &user).await.expect("ended");
     assert_eq!(finish(&changed, &code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED, "its sessions were ended");
     let disabled = halfway(&app, "operator", "code").await;
-    app.console.set_disabled(&permit, &user, true).await.expect("disabled");
+    app.console.auth.set_disabled(&permit, &user, true).await.expect("disabled");
     assert_eq!(finish(&disabled, &code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED);
 }
 
@@ -263,10 +263,10 @@ async fn a_token_of_a_user_with_a_second_factor_goes_on_and_changes_no_account()
     let app = App::with_users().await;
     let (_, _, _first) = enrol(&app, "admin").await;
     let token = app.token(Role::Admin, true).await;
-    let actor = app.console.actor_for_token(&token, "").await.expect("read").expect("an actor");
-    assert!(app.console.enrol_own(&actor).await.is_err());
-    assert!(app.console.renew_recovery_codes(&actor).await.is_err());
-    assert!(app.console.remove_own_second_factor(&actor).await.is_err());
+    let actor = app.console.auth.actor_for_token(&token, "").await.expect("read").expect("an actor");
+    assert!(app.console.auth.enrol_own(&actor).await.is_err());
+    assert!(app.console.auth.renew_recovery_codes(&actor).await.is_err());
+    assert!(app.console.auth.remove_own_second_factor(&actor).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]

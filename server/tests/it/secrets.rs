@@ -59,7 +59,7 @@ async fn secrets_never_leak() {
     let app = App::start().await;
     let mut markers = vec!["marker-Wrong-pass-1", "marker-Sudo-pass-2", "marker-New-pass-33"];
 
-    let code = app.console.issue_setup_code().await.expect("code").expect("no user").code;
+    let code = app.console.auth.issue_setup_code().await.expect("code").expect("no user").code;
     let admin = app.browser();
     admin.form("setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
     markers.extend([PASSWORD, code.as_str()]);
@@ -75,7 +75,7 @@ async fn secrets_never_leak() {
     assert!(added.status().is_success(), "{}", added.text().await.expect("text"));
     let change = json!({"current": PASSWORD, "new": markers[2]});
     let ci = CreateToken { destructive: true, ..CreateToken::new("ci", Role::Admin) };
-    let token = app.console.create_token_for(Some("anna"), ci).await.expect("token").1;
+    let token = app.console.auth.create_token_for(Some("anna"), ci).await.expect("token").1;
     let token = secrecy::ExposeSecret::expose_secret(&token).to_owned();
 
     // Everything that can be read, and bodies that cannot be.

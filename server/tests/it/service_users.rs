@@ -59,7 +59,7 @@ async fn a_service_user_works_by_its_tokens_and_by_nothing_else() {
     assert_eq!(reset.0, StatusCode::CONFLICT);
     assert!(reset.1["title"].as_str().expect("title").contains("is a service user"), "{}", reset.1);
     let other = secrecy::SecretString::from("river glass mint oak");
-    assert!(app.console.set_password("bot", other).await.is_err(), "nor by the command line");
+    assert!(app.console.auth.set_password("bot", other).await.is_err(), "nor by the command line");
 
     // Disabled, its tokens are dead; enabled, they work again, and nobody is invited.
     let path = format!("/users/{bot}");
@@ -120,12 +120,12 @@ async fn an_admin_that_is_a_program_is_not_the_admin_who_is_left() {
     let app = App::with_users().await;
     let api = Api::of(&app).await;
     api.service_user("bot", "admin").await;
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let admin = app.user_id("admin").await;
     for refused in [
-        app.console.set_disabled(&permit, &admin, true).await.map(drop),
-        app.console.set_role(&permit, &admin, Role::Viewer).await.map(drop),
-        app.console.delete_user(&permit, &admin).await,
+        app.console.auth.set_disabled(&permit, &admin, true).await.map(drop),
+        app.console.auth.set_role(&permit, &admin, Role::Viewer).await.map(drop),
+        app.console.auth.delete_user(&permit, &admin).await,
     ] {
         assert!(refused.expect_err("refused").to_string().contains("only admin who can log in"));
     }
@@ -134,13 +134,13 @@ async fn an_admin_that_is_a_program_is_not_the_admin_who_is_left() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_user_does_not_set_the_console_up() {
     let app = App::start().await;
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.add_service_user(&permit, "bot", Role::Admin).await.expect("added");
-    assert!(app.console.setup_needed().await.expect("read"), "somebody has to be able to log in");
-    let code = app.console.issue_setup_code().await.expect("read").expect("a code").code;
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    app.console.auth.add_service_user(&permit, "bot", Role::Admin).await.expect("added");
+    assert!(app.console.auth.setup_needed().await.expect("read"), "somebody has to be able to log in");
+    let code = app.console.auth.issue_setup_code().await.expect("read").expect("a code").code;
     let browser = app.browser();
     let made = browser.form("setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
     assert_eq!(made.status(), StatusCode::OK);
     assert_eq!(browser.who().await.as_deref(), Some("anna"));
-    assert!(!app.console.setup_needed().await.expect("read"));
+    assert!(!app.console.auth.setup_needed().await.expect("read"));
 }

@@ -139,10 +139,10 @@ async fn take(
     user: &UserId,
 ) -> Result<(), CoreError> {
     match how {
-        Taking::Disable => console.set_disabled(permit, user, true).await.map(drop),
-        Taking::Demote => console.set_role(permit, user, Role::Viewer).await.map(drop),
-        Taking::Delete => console.delete_user(permit, user).await,
-        Taking::Reset => console.reset_password(permit, user).await.map(drop),
+        Taking::Disable => console.auth.set_disabled(permit, user, true).await.map(drop),
+        Taking::Demote => console.auth.set_role(permit, user, Role::Viewer).await.map(drop),
+        Taking::Delete => console.auth.delete_user(permit, user).await,
+        Taking::Reset => console.auth.reset_password(permit, user).await.map(drop),
     }
 }
 
@@ -152,15 +152,15 @@ async fn of_two_admins_who_take_each_other_away_one_stays() {
         let app = App::start().await;
         app.add_user("anna", Role::Admin).await;
         app.add_user("otto", Role::Admin).await;
-        let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+        let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
         let (anna, otto) = (app.user_id("anna").await, app.user_id("otto").await);
         let (one, other) =
             tokio::join!(take(&app.console, &permit, how, &anna), take(&app.console, &permit, how, &otto));
         assert_eq!(usize::from(one.is_ok()) + usize::from(other.is_ok()), 1, "{how:?}");
         let refused = one.err().or(other.err()).expect("one was refused");
         assert!(refused.to_string().contains("only admin"), "{refused}");
-        let view = app.console.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-        let users = app.console.users(&view).await.expect("users");
+        let view = app.console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+        let users = app.console.auth.users(&view).await.expect("users");
         let admins = users.iter().filter(|user| user.role == Role::Admin && user.state == UserState::Active).count();
         assert_eq!(admins, 1, "{how:?}");
     }
@@ -221,8 +221,8 @@ async fn two_hundred_wrong_logins_keep_nobody_else_out_who_comes_from_there() {
     );
 
     // Whoever has no such browser any more is let in from the console's own machine.
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.unlock_user(&permit, &app.user_id("admin").await).await.expect("unlocked");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    app.console.auth.unlock_user(&permit, &app.user_id("admin").await).await.expect("unlocked");
     assert_eq!(app.browser().log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     assert_eq!(locked().await, StatusCode::OK);
     assert!(app.audit().await.iter().any(|row| row.starts_with("user.unlock|ok|cli|admin|")));
@@ -262,7 +262,7 @@ async fn a_new_password_makes_strangers_of_all_browsers() {
     const NEW: &str = "river glass mint oak";
     let app = App::with_users().await;
     let before = app.logged_in("operator").await;
-    app.console.set_password("operator", SecretString::from(NEW)).await.expect("changed");
+    app.console.auth.set_password("operator", SecretString::from(NEW)).await.expect("changed");
     for _ in 0..5 {
         assert_eq!(before.log_in("operator", PASSWORD).await.status(), StatusCode::UNAUTHORIZED);
     }
@@ -271,8 +271,8 @@ async fn a_new_password_makes_strangers_of_all_browsers() {
 
     let (user, at) = (app.user_id("viewer").await, app.console.now());
     let known = async |kept: Value| {
-        let text = app.console.vouch("known", &kept).await.expect("signed");
-        app.console.known_browser(&text).await.expect("read").is_some()
+        let text = app.console.auth.vouch("known", &kept).await.expect("signed");
+        app.console.auth.known_browser(&text).await.expect("read").is_some()
     };
     assert!(known(json!({"user": user, "auth_epoch": 1, "id": "a", "at": at})).await);
     assert!(

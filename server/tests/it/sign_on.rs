@@ -32,8 +32,8 @@ pub async fn refusal(browser: &Browser<'_>) -> String {
 }
 
 pub async fn keep(app: &App, settings: OidcSettings, secret: &str) {
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.set_oidc(&permit, settings, Some(SecretString::from(secret))).await.expect("set");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    app.console.auth.set_oidc(&permit, settings, Some(SecretString::from(secret))).await.expect("set");
 }
 
 /// Settings for a provider: dba are admins, ops operators, people viewers.
@@ -171,13 +171,13 @@ async fn who_may_not_come_in_hears_why_and_it_is_a_row() {
     assert!(first.who().await.is_none(), "and sessions end");
 
     provider.set(groups(json!(["ops"]))).await;
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let anna = app.user_id("anna").await;
-    app.console.set_disabled(&permit, &anna, true).await.expect("disabled");
+    app.console.auth.set_disabled(&permit, &anna, true).await.expect("disabled");
     assert_eq!(sign_on(&browser, "anna").await, REFUSED);
     assert!(refusal(&browser).await.contains("disabled"), "{}", refusal(&browser).await);
-    assert!(app.console.reset_password(&permit, &anna).await.is_err(), "there is none to reset");
-    app.console.set_disabled(&permit, &anna, false).await.expect("enabled");
+    assert!(app.console.auth.reset_password(&permit, &anna).await.is_err(), "there is none to reset");
+    app.console.auth.set_disabled(&permit, &anna, false).await.expect("enabled");
     assert_eq!(sign_on(&browser, "anna").await, "/hosts", "enabled is active: there is no invitation to redeem");
 
     // Whoever says no at the provider; what the provider writes about it is not shown.
@@ -292,21 +292,21 @@ async fn the_last_admin_with_a_password_stays_one_whatever_the_groups_say() {
     let (app, mut provider) = with_provider().await;
     provider.set(json!({"anna": {"groups": ["dba"]}})).await;
     assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts");
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let admin = app.user_id("admin").await;
     assert!(
-        app.console.set_disabled(&permit, &admin, true).await.is_err(),
+        app.console.auth.set_disabled(&permit, &admin, true).await.is_err(),
         "anna is one only while the provider is up"
     );
-    assert!(app.console.set_role(&permit, &admin, Role::Viewer).await.is_err());
+    assert!(app.console.auth.set_role(&permit, &admin, Role::Viewer).await.is_err());
 
     // With a password of her own she is a way in as well; the groups cannot take the last one away then.
-    app.console.set_password("anna", SecretString::from(PASSWORD)).await.expect("set");
-    app.console.set_disabled(&permit, &admin, true).await.expect("disabled");
+    app.console.auth.set_password("anna", SecretString::from(PASSWORD)).await.expect("set");
+    app.console.auth.set_disabled(&permit, &admin, true).await.expect("disabled");
     provider.set(json!({"anna": {"groups": ["people"]}})).await;
     assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts");
     assert_eq!(app.user("anna").await.role, Role::Admin);
-    app.console.set_disabled(&permit, &admin, false).await.expect("enabled");
+    app.console.auth.set_disabled(&permit, &admin, false).await.expect("enabled");
     let audit = app.audit().await;
     assert!(audit.iter().any(|row| row.starts_with("user.set_role|failed|anna|anna|stays admin: ")), "{audit:#?}");
     assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts");
@@ -317,27 +317,31 @@ async fn the_last_admin_with_a_password_stays_one_whatever_the_groups_say() {
 async fn passwords_can_be_kept_for_admins_and_the_policy_of_second_factors_is_about_passwords() {
     let (app, mut provider) = with_provider().await;
     app.add_user("local", Role::Operator).await;
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.set_login_policy(&permit, LoginPolicy { second_factor: RequiredFor::Everyone }).await.expect("set");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    app.console
+        .auth
+        .set_login_policy(&permit, LoginPolicy { second_factor: RequiredFor::Everyone })
+        .await
+        .expect("set");
     provider.set(json!({"anna": {"groups": ["ops"]}})).await;
     let browser = app.browser();
     assert_eq!(sign_on(&browser, "anna").await, "/hosts", "the provider asks for a second factor if it wants one");
     assert_eq!(browser.who().await.as_deref(), Some("anna"));
     let step: Value = app.browser().log_in("local", PASSWORD).await.json().await.expect("json");
     assert_eq!(step, "enrol", "a password does not come in so");
-    app.console.set_login_policy(&permit, LoginPolicy { second_factor: RequiredFor::Nobody }).await.expect("set");
+    app.console.auth.set_login_policy(&permit, LoginPolicy { second_factor: RequiredFor::Nobody }).await.expect("set");
 
-    let code = app.console.invite_user(&permit, "early", Role::Viewer).await.expect("invited").code;
+    let code = app.console.auth.invite_user(&permit, "early", Role::Viewer).await.expect("invited").code;
     keep(&app, OidcSettings { passwords: PasswordsFor::Admins, ..settings(&provider.issuer) }, CLIENT_SECRET).await;
     let refused = app.browser().log_in("local", PASSWORD).await;
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
 
     // An invitation that would open nothing is not made; one from before says what to do, and is not spent.
-    let invited = app.console.invite_user(&permit, "nora", Role::Viewer).await.err().expect("refused");
+    let invited = app.console.auth.invite_user(&permit, "nora", Role::Viewer).await.err().expect("refused");
     assert!(Problem::from(invited).message_for("role").is_some_and(|why| why.contains("single sign-on")));
-    app.console.invite_user(&permit, "olga", Role::Admin).await.expect("admins have passwords");
+    app.console.auth.invite_user(&permit, "olga", Role::Admin).await.expect("admins have passwords");
     let local = app.user_id("local").await;
-    assert!(app.console.reset_password(&permit, &local).await.is_err());
+    assert!(app.console.auth.reset_password(&permit, &local).await.is_err());
     let fields = [("code", code.as_str()), ("password", "river glass mint oak")];
     let redeemed = app.browser().form("invite", &fields).await;
     assert_eq!(redeemed.status(), StatusCode::FORBIDDEN);

@@ -56,7 +56,7 @@ enum End {
 }
 
 async fn bring_about(app: &App, end: End, name: &str, browser: &Browser<'_>) {
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let user = app.user_id(name).await;
     match end {
         End::Logout => assert_eq!(browser.form("logout", &[]).await.status(), StatusCode::OK),
@@ -65,8 +65,8 @@ async fn bring_about(app: &App, end: End, name: &str, browser: &Browser<'_>) {
             let change = json!({"current": PASSWORD, "new": "river glass mint oak"});
             assert_eq!(elsewhere.rpc("change_password", change).await.status(), StatusCode::OK);
         }
-        End::OtherRole => app.console.set_role(&permit, &user, Role::Viewer).await.map(drop).expect("role"),
-        End::Disabled => app.console.set_disabled(&permit, &user, true).await.map(drop).expect("disabled"),
+        End::OtherRole => app.console.auth.set_role(&permit, &user, Role::Viewer).await.map(drop).expect("role"),
+        End::Disabled => app.console.auth.set_disabled(&permit, &user, true).await.map(drop).expect("disabled"),
         End::HalfAnHourWithoutARequest => app.clock.advance(30 * 60 * 1000 + 1),
         End::TwelveHours => {
             for _ in 0..(12 * 60 / 20 - 1) {

@@ -89,13 +89,13 @@ impl App {
     }
 
     pub async fn add_user(&self, name: &str, role: Role) {
-        self.console.add_user(name, role, SecretString::from(PASSWORD)).await.expect("user");
+        self.console.auth.add_user(name, role, SecretString::from(PASSWORD)).await.expect("user");
     }
 
     /// The user of this name.
     pub async fn user(&self, name: &str) -> UserSummary {
-        let permit = self.console.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-        let users = self.console.users(&permit).await.expect("users");
+        let permit = self.console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+        let users = self.console.auth.users(&permit).await.expect("users");
         users.into_iter().find(|user| user.name == name).expect(name)
     }
 
@@ -107,7 +107,7 @@ impl App {
     /// A token made by the command line for the user named as `role`.
     pub async fn token(&self, role: Role, destructive: bool) -> String {
         let wanted = CreateToken { destructive, ..CreateToken::new(role.as_str(), role) };
-        let made = self.console.create_token_for(Some(role.as_str()), wanted).await;
+        let made = self.console.auth.create_token_for(Some(role.as_str()), wanted).await;
         made.expect("token").1.expose_secret().to_owned()
     }
 

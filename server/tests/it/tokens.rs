@@ -52,36 +52,38 @@ async fn a_token_dies_with_its_owner_and_shrinks_with_its_role() {
     app.add_user("second", Role::Admin).await;
     let token = app.token(Role::Admin, false).await;
     assert_eq!(status(&app, &token, "/users").await, StatusCode::OK);
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let view = app.console.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let users = app.console.users(&view).await.expect("users");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let view = app.console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let users = app.console.auth.users(&view).await.expect("users");
     let owner = users.into_iter().find(|user| user.name == "admin").expect("owner").id;
-    app.console.set_role(&permit, &owner, Role::Viewer).await.expect("role");
+    app.console.auth.set_role(&permit, &owner, Role::Viewer).await.expect("role");
     assert_eq!(status(&app, &token, "/users").await, StatusCode::FORBIDDEN);
     assert_eq!(status(&app, &token, "/hosts").await, StatusCode::OK);
-    app.console.set_disabled(&permit, &owner, true).await.expect("disabled");
+    app.console.auth.set_disabled(&permit, &owner, true).await.expect("disabled");
     assert_eq!(status(&app, &token, "/hosts").await, StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_made_in_the_browser_manages_no_accounts() {
     let app = App::with_users().await;
-    let entered = app.console.login("admin", SecretString::from(PASSWORD), "", None).await.expect("login");
+    let entered = app.console.auth.login("admin", SecretString::from(PASSWORD), "", None).await.expect("login");
     let Entered::In(who) = entered else { panic!("no second factor") };
-    let actor = app.console.actor_for_session(&who.user, who.auth_epoch, None, "").await.expect("read").expect("actor");
-    let permit = app.console.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
+    let actor =
+        app.console.auth.actor_for_session(&who.user, who.auth_epoch, None, "").await.expect("read").expect("actor");
+    let permit = app.console.auth.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
     // A token outlives the session: whoever finds an unlocked browser must not take one along.
     let viewer = CreateToken::new("reads", Role::Viewer);
     let endless = CreateToken { expires: TokenExpiry::Never, ..viewer.clone() };
     for wanted in [destructive("ci"), endless, CreateToken::new("ci", Role::Operator)] {
-        let refused = Problem::from(app.console.create_token(&permit, wanted).await.expect_err("no password"));
+        let refused = Problem::from(app.console.auth.create_token(&permit, wanted).await.expect_err("no password"));
         assert_eq!(refused.kind, ProblemKind::Reauthenticate, "{refused:?}");
     }
-    app.console.create_token(&permit, viewer).await.expect("one that only looks, and ends");
-    let until = app.console.reauthenticate(&actor, SecretString::from(PASSWORD), None).await.expect("until");
+    app.console.auth.create_token(&permit, viewer).await.expect("one that only looks, and ends");
+    let until = app.console.auth.reauthenticate(&actor, SecretString::from(PASSWORD), None).await.expect("until");
     let actor = Actor { reauthenticated_until: Some(until), ..actor };
-    let permit = app.console.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
-    let (summary, token) = app.console.create_token(&permit, CreateToken::new("ci", Role::Admin)).await.expect("token");
+    let permit = app.console.auth.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
+    let (summary, token) =
+        app.console.auth.create_token(&permit, CreateToken::new("ci", Role::Admin)).await.expect("token");
     let token = token.expose_secret();
     assert!(token.starts_with("quorate_") && token.len() == 51, "{}", token.len());
     assert_eq!(status(&app, token, "/hosts").await, StatusCode::OK);
@@ -90,24 +92,24 @@ async fn a_token_made_in_the_browser_manages_no_accounts() {
     let invite = Client::new().post(app.url("/api/v1/users")).bearer_auth(token);
     let invite = invite.json(&json!({"name": "eve", "role": "admin"})).send().await.expect("invite");
     assert_eq!(invite.status(), StatusCode::FORBIDDEN);
-    app.console.revoke_token(&permit, &summary.id).await.expect("revoked");
+    app.console.auth.revoke_token(&permit, &summary.id).await.expect("revoked");
     assert_eq!(status(&app, token, "/hosts").await, StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_viewer_who_may_write_some_keys_gives_the_password_for_a_token_that_may_too() {
     let app = App::with_users().await;
-    let permit = app.console.permit::<act::ManageKeys>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageKeys>(&Actor::cli(), Scope::Global).await.expect("permit");
     let rule = |write| KeyRule { cluster: None, prefix: Key::raw("/app/"), read: true, write, delete: false };
     for writes in [false, true] {
         let user = app.user_id("viewer").await;
-        app.console.set_key_rules(&permit, &user, &[rule(writes)]).await.expect("rules");
-        let entered = app.console.login("viewer", SecretString::from(PASSWORD), "", None).await.expect("login");
+        app.console.keys.set_key_rules(&permit, &user, &[rule(writes)]).await.expect("rules");
+        let entered = app.console.auth.login("viewer", SecretString::from(PASSWORD), "", None).await.expect("login");
         let Entered::In(who) = entered else { panic!("no second factor") };
-        let actor = app.console.actor_for_session(&who.user, who.auth_epoch, None, "").await.expect("read");
+        let actor = app.console.auth.actor_for_session(&who.user, who.auth_epoch, None, "").await.expect("read");
         let actor = actor.expect("actor");
-        let permit = app.console.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
-        let made = app.console.create_token(&permit, CreateToken::new("reads", Role::Viewer)).await;
+        let permit = app.console.auth.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
+        let made = app.console.auth.create_token(&permit, CreateToken::new("reads", Role::Viewer)).await;
         let refused = made.err().map(|error| Problem::from(error).kind);
         assert_eq!(refused, writes.then_some(ProblemKind::Reauthenticate));
     }
@@ -116,8 +118,13 @@ async fn a_viewer_who_may_write_some_keys_gives_the_password_for_a_token_that_ma
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_hands_on_at_most_what_it_has() {
     let app = App::with_users().await;
-    let weak =
-        app.console.create_token_for(Some("admin"), CreateToken::new("weak", Role::Viewer)).await.expect("token").1;
+    let weak = app
+        .console
+        .auth
+        .create_token_for(Some("admin"), CreateToken::new("weak", Role::Viewer))
+        .await
+        .expect("token")
+        .1;
     let make = async |role: &str, destructive: bool| {
         let request = Client::new().post(app.url("/api/v1/tokens")).bearer_auth(weak.expose_secret());
         request.json(&json!({"name": "x", "role": role, "destructive": destructive})).send().await.expect("answer")
@@ -129,7 +136,7 @@ async fn a_token_hands_on_at_most_what_it_has() {
     let made: Value = made.json().await.expect("json");
     let child = made["token"].as_str().expect("token");
     assert_eq!(status(&app, child, "/tokens").await, StatusCode::FORBIDDEN, "only the command line makes such tokens");
-    assert!(app.console.create_token_for(Some("viewer"), CreateToken::new("x", Role::Admin)).await.is_err());
+    assert!(app.console.auth.create_token_for(Some("viewer"), CreateToken::new("x", Role::Admin)).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,8 +144,8 @@ async fn a_destructive_start_needs_the_scope() {
     let app = App::with_users().await;
     for (destructive, allowed) in [(false, false), (true, true)] {
         let token = app.token(Role::Admin, destructive).await;
-        let actor = app.console.actor_for_token(&token, "").await.expect("read").expect("actor");
-        assert_eq!(app.console.check_dangerous(&actor, "x").await.is_ok(), allowed);
+        let actor = app.console.auth.actor_for_token(&token, "").await.expect("read").expect("actor");
+        assert_eq!(app.console.auth.check_dangerous(&actor, "x").await.is_ok(), allowed);
     }
 }
 
@@ -154,7 +161,7 @@ async fn nothing_like_a_token_is_one() {
 async fn a_token_ends_at_its_end_and_its_use_after_that_is_one_row_of_the_trail() {
     let app = App::with_users().await;
     let wanted = CreateToken { expires: TokenExpiry::Days(30), ..CreateToken::new("ci", Role::Viewer) };
-    let (summary, token) = app.console.create_token_for(Some("viewer"), wanted).await.expect("token");
+    let (summary, token) = app.console.auth.create_token_for(Some("viewer"), wanted).await.expect("token");
     let token = token.expose_secret();
     let end = summary.expires_at.expect("an end");
     assert_eq!(end, app.console.now().plus_millis(30 * DAY));
@@ -169,11 +176,11 @@ async fn a_token_ends_at_its_end_and_its_use_after_that_is_one_row_of_the_trail(
     assert_eq!(uses_refused(&app).await, [format!("token.use|denied|token:ci (viewer)|ci|{expired}")]);
 
     // It stays in the list until somebody has seen that it ended.
-    let permit = app.console.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let listed = app.console.tokens(&permit).await.expect("tokens").into_iter().find(|row| row.id == summary.id);
+    let permit = app.console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let listed = app.console.auth.tokens(&permit).await.expect("tokens").into_iter().find(|row| row.id == summary.id);
     let listed = listed.expect("listed");
     assert_eq!((listed.owner.as_str(), listed.last_source.as_str()), ("viewer", "127.0.0.1"));
-    app.console.revoke_token(&permit, &summary.id).await.expect("revoked");
+    app.console.auth.revoke_token(&permit, &summary.id).await.expect("revoked");
     let revoked = (StatusCode::UNAUTHORIZED, "The token ci was revoked; make another one".to_owned());
     assert_eq!(told(&app, token).await, revoked);
     assert_eq!(told(&app, token).await, revoked);
@@ -184,11 +191,11 @@ async fn a_token_ends_at_its_end_and_its_use_after_that_is_one_row_of_the_trail(
 async fn what_a_disabled_owner_s_token_does_is_noted_anew_after_it_was_good_again() {
     let app = App::with_users().await;
     let token = app.token(Role::Viewer, false).await;
-    let permit = app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let owner = app.user_id("viewer").await;
     for times in 1..=2 {
         assert_eq!(told(&app, &token).await.0, StatusCode::OK);
-        app.console.set_disabled(&permit, &owner, true).await.expect("disabled");
+        app.console.auth.set_disabled(&permit, &owner, true).await.expect("disabled");
         for _ in 0..2 {
             let (status, title) = told(&app, &token).await;
             assert_eq!(
@@ -197,7 +204,7 @@ async fn what_a_disabled_owner_s_token_does_is_noted_anew_after_it_was_good_agai
             );
         }
         assert_eq!(uses_refused(&app).await.len(), times);
-        app.console.set_disabled(&permit, &owner, false).await.expect("enabled");
+        app.console.auth.set_disabled(&permit, &owner, false).await.expect("enabled");
     }
 }
 
@@ -238,7 +245,7 @@ async fn a_token_for_one_cluster_reaches_no_other_one_and_changes_nothing_of_the
     let (app, here) = (&keys.app, &keys.cluster);
     let clusters = vec![here.parse().expect("an id")];
     let wanted = CreateToken { clusters, ..destructive("one") };
-    let (summary, token) = app.console.create_token_for(Some("admin"), wanted).await.expect("token");
+    let (summary, token) = app.console.auth.create_token_for(Some("admin"), wanted).await.expect("token");
     assert_eq!(summary.clusters.len(), 1);
     let token = token.expose_secret();
     let ask = async |method: Method, path: &str, body: Value| app.api(token, method, path, body).await;
@@ -296,7 +303,7 @@ async fn a_token_s_role_is_at_most_its_owner_s_in_the_clusters_that_were_chosen(
     let make = async |role: Role, clusters: &[&str]| {
         let clusters = clusters.iter().map(|id| id.parse().expect("an id")).collect();
         let wanted = CreateToken { clusters, ..CreateToken::new("ci", role) };
-        keys.app.console.create_token_for(Some("viewer"), wanted).await
+        keys.app.console.auth.create_token_for(Some("viewer"), wanted).await
     };
     let here = keys.cluster.as_str();
     assert!(make(Role::Admin, &[here]).await.is_err(), "an operator at most there");
@@ -322,17 +329,17 @@ async fn a_token_s_role_is_at_most_its_owner_s_in_the_clusters_that_were_chosen(
 async fn a_stream_ends_with_the_token_that_it_was_opened_with() {
     let keys = Keys::of(1).await;
     let (app, path) = (&keys.app, format!("/api/v1/clusters/{}/keys/watch?prefix=/", keys.cluster));
-    let permit = app.console.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("permit");
     let open = async |name: &str| {
         let wanted = CreateToken { expires: TokenExpiry::Days(1), ..CreateToken::new(name, Role::Operator) };
-        let (summary, token) = app.console.create_token_for(Some("admin"), wanted).await.expect("token");
+        let (summary, token) = app.console.auth.create_token_for(Some("admin"), wanted).await.expect("token");
         let request = keys.http.get(app.url(&path)).bearer_auth(token.expose_secret());
         let mut stream = request.send().await.expect("a stream");
         assert!(reads(&mut stream, "event: hello").await);
         (summary, stream)
     };
     let (summary, mut stream) = open("revoked").await;
-    app.console.revoke_token(&permit, &summary.id).await.expect("revoked");
+    app.console.auth.revoke_token(&permit, &summary.id).await.expect("revoked");
     assert!(reads(&mut stream, "The token revoked was revoked; make another one").await);
     let (_, mut stream) = open("over").await;
     app.clock.advance(DAY);

@@ -1,21 +1,18 @@
-//! Writing and reading the audit trail. Invariant: a row of a change lands in the same transaction as the change; a
-//! detail never holds a secret, a value of a key, or a line break (one row is one line in every export). Rows as files are made in
-//! `files`; they are sent on by `ship`; how many strangers can make is bounded in `strangers`.
+//! The audit log. A record commits with the change that it describes, and contains no secret, key value or line break.
 
 mod files;
+mod objects;
 mod ship;
-mod sinks;
-mod strangers;
 mod syslog;
+mod unauthenticated;
 mod webhook;
 
+pub use crate::config::audit_sinks::{AuditSink, SyslogBy, SyslogServer, WebhookUrl};
 pub use files::{AuditFormat, AuditParts};
-pub use sinks::{AuditSink, SyslogBy, SyslogServer, WebhookUrl};
-pub(crate) use strangers::StrangersRows;
 
 use crate::{
     actor::Actor,
-    console::Console,
+    context::{OpenedSnapshots, area},
     error::CoreError,
     permit::{Permit, act, action_name},
 };
@@ -25,6 +22,7 @@ use quorate_domain::{
     keys::about_keys,
 };
 use quorate_store::{AuditAnchor, AuditVeil, NewAudit, Tx};
+use std::sync::Arc;
 
 /// The most rows one page carries: some megabytes as JSON.
 pub const PAGE_MAX: u32 = 10_000;
@@ -102,14 +100,27 @@ fn tidy(text: &str) -> String {
     text.chars().take(TEXT_MAX).map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
-impl Console {
+area! {
+    /// The audit log.
+    Audit { opened: Arc<dyn OpenedSnapshots> }
+    state { unauthenticated: unauthenticated::RecordLimit }
+}
+
+impl Audit {
+    pub(crate) async fn record_denial(&self, actor: &Actor, action: &str, object: &str, why: &str) {
+        let draft = AuditDraft::by(actor, action, object).outcome(AuditOutcome::Denied).detail(why);
+        if let Err(error) = self.record(draft).await {
+            tracing::error!(error = %error, "a denial could not be written to the audit trail");
+        }
+    }
+
     /// Writes one row in a transaction of its own: for denials, failed tries and other things without a change.
     ///
     /// # Errors
     /// The storage failed.
     pub async fn record(&self, draft: AuditDraft) -> Result<(), CoreError> {
-        let mut tx = self.0.store.begin().await?;
-        draft.write(&mut tx, self.0.clock.now()).await?;
+        let mut tx = self.store.begin().await?;
+        draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
     }
@@ -141,14 +152,14 @@ impl Console {
         limit: u32,
     ) -> Result<AuditPage, CoreError> {
         let limit = limit.clamp(1, PAGE_MAX);
-        let veil = veil(permit.actor());
+        let redact = redact(permit.actor());
         // One more than is shown tells whether there are others.
-        let mut events = self.0.store.audit_found(filter, veil.as_ref(), before, limit + 1).await?;
+        let mut events = self.store.audit_found(filter, redact.as_ref(), before, limit + 1).await?;
         let more = events.len() > limit as usize;
         events.truncate(limit as usize);
         let next = events.last().map(|event| event.seq).filter(|_| more);
-        let (newest, head) = self.0.store.audit_head().await?.unwrap_or_default();
-        let head = if veil.is_some() { String::new() } else { head };
+        let (newest, head) = self.store.audit_head().await?.unwrap_or_default();
+        let head = if redact.is_some() { String::new() } else { head };
         Ok(AuditPage { events, next, head, shipping: self.audit_shipping(newest).await? })
     }
 
@@ -160,8 +171,8 @@ impl Console {
     pub async fn verify_audit(&self, permit: &Permit<act::ViewAudit>, anchor: &str) -> Result<AuditVerdict, CoreError> {
         let anchor = Some(anchor.trim()).filter(|anchor| !anchor.is_empty()).map(str::parse::<AuditAnchor>).transpose();
         let anchor = anchor.map_err(|why| Problem::field("anchor", why))?;
-        let mut verdict = self.0.store.verify_audit(anchor).await?;
-        if veil(permit.actor()).is_some() {
+        let mut verdict = self.store.verify_audit(anchor).await?;
+        if redact(permit.actor()).is_some() {
             verdict.head.clear();
         }
         if !verdict.is_whole() {
@@ -173,7 +184,7 @@ impl Console {
 
 /// What somebody does not see of the trail whose rules narrow which keys there are to see, or who does not see all clusters: rows of
 /// others may name any cluster. None for all others.
-fn veil(actor: &Actor) -> Option<AuditVeil> {
+fn redact(actor: &Actor) -> Option<AuditVeil> {
     let (ruled, hidden) = (actor.rights.ruled(), !actor.rights.seen().is_all());
     (ruled || hidden).then(|| AuditVeil {
         own: hidden.then(|| actor.name.clone()),

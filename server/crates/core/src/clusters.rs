@@ -1,11 +1,18 @@
-//! Clusters under management: the fleet, one cluster, its events, forgetting. Invariant: reading a page never asks a
-//! cluster; views come from memory, where `live` keeps them.
+//! Clusters: status, events, labels, maintenance windows and journals. Status is served from memory, so reading it
+//! never waits for etcd.
+
+mod credentials;
+mod fleet;
+mod journals;
+mod maintenance;
+mod units;
 
 use crate::{
     audit::AuditDraft,
-    console::Console,
+    clusters::units::units,
+    context::area,
     error::{CoreError, chain},
-    housekeeping::units,
+    hosts::Hosts,
     live::{Endpoints, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource},
     permit::{Permit, RunPermit, act},
 };
@@ -29,13 +36,28 @@ const EVENTS_MAX: u32 = 200;
 /// How many lines of output one page of a replay has.
 const OUTPUT_PAGE: u32 = 1000;
 
-impl Console {
+area! {
+    /// Clusters and their status.
+    Clusters { hosts: Hosts }
+    state {}
+}
+
+impl Clusters {
+    /// The newest view of a cluster.
+    pub(crate) fn view_of(&self, cluster: &ClusterId) -> Result<Arc<ClusterView>, CoreError> {
+        self.live()?.view(cluster).ok_or_else(|| CoreError::not_found("cluster", cluster))
+    }
+
+    pub(crate) async fn record_of(&self, cluster: &ClusterId) -> Result<ClusterRecord, CoreError> {
+        self.store.cluster(cluster).await?.ok_or_else(|| CoreError::not_found("cluster", cluster))
+    }
+
     /// All clusters that the permit's holder sees, as last seen.
     ///
     /// # Errors
     /// The console is not running.
     pub async fn fleet(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<ClusterView>, CoreError> {
-        let views = self.runtime()?.live.views();
+        let views = self.live()?.views();
         let mut seen = Vec::new();
         for view in views.iter().filter(|view| permit.actor().rights.sees(&view.id)) {
             seen.push(self.without_ended_operation(view).await);
@@ -49,7 +71,7 @@ impl Console {
     /// `NotFound`.
     pub async fn cluster(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterView, CoreError> {
         let id = permit.cluster()?;
-        let view = self.runtime()?.live.view(id).ok_or_else(|| CoreError::not_found("cluster", id))?;
+        let view = self.live()?.view(id).ok_or_else(|| CoreError::not_found("cluster", id))?;
         Ok(self.without_ended_operation(&view).await)
     }
 
@@ -57,7 +79,8 @@ impl Console {
     async fn without_ended_operation(&self, view: &ClusterView) -> ClusterView {
         let mut view = view.clone();
         if let Some(id) = &view.operation
-            && self.operation_summary(id).await.is_ok_and(|summary| !summary.state.unfinished())
+            && let Ok(Some(summary)) = self.store.operation_summary(id).await
+            && !summary.state.unfinished()
         {
             view.operation = None;
         }
@@ -75,86 +98,18 @@ impl Console {
         limit: u32,
     ) -> Result<Vec<ClusterEvent>, CoreError> {
         let id = self.cluster(permit).await?.id;
-        Ok(self.0.store.cluster_events(&id, before, limit.clamp(1, EVENTS_MAX)).await?)
-    }
-
-    /// What lies on the hosts of the permit's cluster, read now, and where it differs from what is expected.
-    ///
-    /// # Errors
-    /// `Invalid` for a cluster that confirms no members, or that is none.
-    pub async fn configurations(&self, permit: &Permit<act::CheckHosts>) -> Result<Vec<MemberConfig>, CoreError> {
-        let id = permit.cluster()?;
-        Ok(self.runtime()?.engine.configurations(id).await?)
-    }
-
-    /// What is left of a cluster without quorum, read now from the data of all members that are reached, and what each way out
-    /// would lose; snapshots of the cluster are ways, and so is `also`. The permit is for a rescue.
-    ///
-    /// # Errors
-    /// `NotFound`, also for the snapshot; `Forbidden` for one that the holder may not read; `Internal` for a permit of another class.
-    pub async fn survivors(
-        &self,
-        permit: &RunPermit,
-        id: &ClusterId,
-        also: Option<&SnapshotId>,
-    ) -> Result<Survivors, CoreError> {
-        if permit.class() != OperationClass::Dangerous {
-            return Err(CoreError::internal("the permit is for another class of operation"));
-        }
-        permit.reaches(&Scope::Cluster(id.clone()))?;
-        if self.0.store.cluster(id).await?.is_none() {
-            return Err(CoreError::not_found("cluster", id));
-        }
-        self.check_references(permit, Some(id), References { hosts: Vec::new(), snapshot: also }).await?;
-        Ok(self.runtime()?.engine.survivors(id, also).await?)
-    }
-
-    /// The Patroni scopes that keep their state in the permit's cluster, asked now.
-    ///
-    /// # Errors
-    /// `Invalid` for a cluster that does not answer, or that is none.
-    pub async fn patroni(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<PatroniScope>, CoreError> {
-        let id = permit.cluster()?;
-        Ok(self.runtime()?.engine.patroni(id).await?)
-    }
-
-    /// Takes the permit's cluster out of the console. Its members go on; nothing is done on hosts.
-    ///
-    /// # Errors
-    /// `NotFound`, or `Conflict` while an operation works on it, or it has the two-person rule.
-    pub async fn forget_cluster(&self, permit: &Permit<act::ForgetClusters>) -> Result<(), CoreError> {
-        let id = permit.cluster()?;
-        let record = self.0.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
-        let mut tx = self.0.store.begin().await?;
-        if tx.notes_of(id).await?.two_persons {
-            let why = format!("{} has the two-person rule; switch it off first", record.name);
-            return Err(Problem::new(ProblemKind::Conflict, why)
-                .with_detail("Forgetting it and taking it in again would be a way around the rule.")
-                .into());
-        }
-        tx.delete_cluster(id).await.map_err(|error| match error {
-            StoreError::Claimed { by, .. } => {
-                CoreError::conflict(format!("Operation {by} works on {}; wait until it has ended", record.name))
-            }
-            other => other.into(),
-        })?;
-        AuditDraft::by(permit.actor(), "cluster.forget", &record.name).write(&mut tx, self.0.clock.now()).await?;
-        tx.commit().await?;
-        let runtime = self.runtime()?;
-        runtime.live.forget(id);
-        runtime.keys.forget(id);
-        Ok(())
+        Ok(self.store.cluster_events(&id, before, limit.clamp(1, EVENTS_MAX)).await?)
     }
 
     pub(crate) async fn watch_all_clusters(&self) -> Result<(), CoreError> {
-        for record in self.0.store.clusters().await? {
+        for record in self.store.clusters().await? {
             self.watch_cluster(record)?;
         }
         Ok(())
     }
 
     pub(crate) fn watch_cluster(&self, record: ClusterRecord) -> Result<(), CoreError> {
-        self.runtime()?.live.add(record.clone());
+        self.live()?.add(record.clone());
         self.look_at_units_soon(&record);
         self.show_notes_soon(&record.id);
         Ok(())
@@ -162,22 +117,22 @@ impl Console {
 
     /// The first look at the units does not wait for its turn: somebody is about to open the page.
     pub(crate) fn look_at_units_soon(&self, record: &ClusterRecord) {
-        let (console, id) = (self.clone(), record.id.clone());
+        let (service, id) = (self.clone(), record.id.clone());
         let units = units(record);
-        tokio::spawn(async move { console.look_at_units(&id, units).await });
+        tokio::spawn(async move { service.look_at_units(&id, units).await });
     }
 }
 
 /// The poller's ways in and out of the console.
 #[async_trait::async_trait]
-impl Endpoints for Console {
+impl Endpoints for Clusters {
     async fn endpoint(&self, cluster: &ClusterRecord, member: &MemberAddress) -> Result<MemberEndpoint, String> {
         let url = member.client_urls.first().ok_or("it has not started yet, so it has no client URL")?;
         let via = match (cluster.reach, &member.host) {
             (Reach::Direct, _) => Via::Direct,
             (Reach::Ssh, None) => return Err("the console knows no host for it to go through".into()),
             (Reach::Ssh, Some(host)) => {
-                let host = self.connected(host).await?;
+                let host = self.hosts.connected(host).await?;
                 let (address, port) = split_url(url)?;
                 Via::Unix(host.tunnel(&address, port).await.map_err(|e| e.to_string())?)
             }
@@ -191,34 +146,34 @@ impl Endpoints for Console {
 }
 
 #[async_trait::async_trait]
-impl EventSink for Console {
+impl EventSink for Clusters {
     async fn keep(&self, cluster: &ClusterId, at: Timestamp, events: &[NewEvent]) -> Result<Vec<ClusterEvent>, String> {
         let rows: Vec<NewClusterEvent> = events
             .iter()
             .map(|e| NewClusterEvent { cluster: cluster.clone(), at, kind: e.kind, text: e.text.clone() })
             .collect();
-        self.0.store.append_cluster_events(&rows).await.map_err(|error| chain(&error))
+        self.store.append_cluster_events(&rows).await.map_err(|error| chain(&error))
     }
 }
 
 #[async_trait::async_trait]
-impl OutputSource for Console {
+impl OutputSource for Clusters {
     async fn output_after(&self, operation: &OperationId, after: i64) -> Result<Vec<OutputLine>, String> {
-        self.0.store.output(operation, after, OUTPUT_PAGE).await.map_err(|error| chain(&error))
+        self.store.output(operation, after, OUTPUT_PAGE).await.map_err(|error| chain(&error))
     }
 }
 
-impl Console {
+impl Clusters {
     /// One tab's stream: the whole picture first, then changes. Ends with `end`.
     ///
     /// # Errors
     /// The console is not running.
-    pub fn live(
+    pub fn subscribe(
         &self,
         _permit: &Permit<act::ViewClusters>,
         end: CancellationToken,
     ) -> Result<LiveSubscription, CoreError> {
-        Ok(self.runtime()?.live.subscribe(end))
+        Ok(self.live()?.subscribe(end))
     }
 
     /// Follows the output of an operation on a stream, from after a sequence number. Of an operation that the permit's holder
@@ -233,7 +188,7 @@ impl Console {
         operation: OperationId,
         after: i64,
     ) -> Result<(), CoreError> {
-        let of = self.0.store.cluster_of_operation(&operation).await?;
+        let of = self.store.cluster_of_operation(&operation).await?;
         if permit.actor().rights.sees_of(of.as_ref()) {
             stream.watch_output(operation, after, Arc::new(self.clone()));
         }

@@ -1,6 +1,8 @@
 //! What `quorate serve` was told. Invariant: read once at start; nothing here changes while the console runs.
 
-use crate::audit::AuditSink;
+pub(crate) mod audit_sinks;
+
+use audit_sinks::AuditSink;
 use std::{path::PathBuf, time::Duration};
 
 /// Where upstream keeps its releases, unless an install or the settings name another place.

@@ -1,85 +1,95 @@
-//! `Console`: what every caller holds. Invariant: one per process; clones share everything. The parts that touch hosts
-//! and clusters run only after `bring_up`, so that the command line can work beside a running `serve`.
+//! `Console` wires the areas together and starts and stops them. No area depends on it.
+
+mod metrics;
+mod restored;
+
+#[cfg(test)]
+pub(crate) use self::metrics::job_metrics;
+pub use self::restored::AfterRestore;
 
 use crate::{
+    audit::Audit,
+    auth::Auth,
+    backups::Backups,
     clock::Clock,
+    clusters::Clusters,
     config::Config,
+    context::{Context, OpenedSnapshots},
     error::CoreError,
-    exposition::Standing,
-    hosts::HostTasks,
-    inventory::{Broadcast, ConsoleInventory},
-    keys::KeyParts,
+    hosts::Hosts,
+    jobs::Jobs,
+    keys::{Keys, Opened},
     live::Live,
-    snapshots::SnapshotParts,
-    throwaways::ThrowawayParts,
-    users::{Auth, random},
+    operations::Operations,
 };
-use quorate_domain::serving::Serving;
-use quorate_operations::{Engine, Planner};
+use quorate_keys::Budget;
 use quorate_remote::HostPool;
 use quorate_store::Store;
-use std::{
-    path::PathBuf,
-    sync::{Arc, OnceLock, RwLock},
-};
-use tokio_util::sync::CancellationToken;
+use std::{ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
-/// The service layer. Its methods stand in one file a noun.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+
+/// The service layer. Clones share all state.
 #[derive(Clone)]
-pub struct Console(pub(crate) Arc<Inner>);
-
-pub(crate) struct Inner {
-    pub(crate) store: Store,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) config: Config,
-    pub(crate) auth: Auth,
-    pub(crate) serving: RwLock<Serving>,
-    runtime: OnceLock<Runtime>,
+pub struct Console {
+    /// The audit log.
+    pub audit: Audit,
+    /// Users, logins and permits.
+    pub auth: Auth,
+    /// Hosts and SSH.
+    pub hosts: Hosts,
+    /// Clusters and their status.
+    pub clusters: Clusters,
+    /// Snapshots, backup storage, drills and console backups.
+    pub backups: Backups,
+    /// Keys.
+    pub keys: Keys,
+    /// Plans, operations and approvals.
+    pub operations: Operations,
+    pub(crate) jobs: Jobs,
+    standing: Arc<metrics::Standing>,
+    context: Arc<Context>,
 }
 
-/// The parts that reach out.
-pub(crate) struct Runtime {
-    pub(crate) pool: HostPool,
-    pub(crate) engine: Engine,
-    pub(crate) live: Live,
-    pub(crate) tasks: HostTasks,
-    pub(crate) keys: KeyParts,
-    pub(crate) snapshots: SnapshotParts,
-    pub(crate) throwaways: ThrowawayParts,
-    pub(crate) standing: Standing,
-    /// Cancelled when the console stops.
-    pub(crate) stop: CancellationToken,
+impl Deref for Console {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        &self.context
+    }
 }
 
 impl Console {
-    /// A console over a store, for commands that only read and write rows.
+    /// A console that only uses the database until [`Self::bring_up`], so that a command can run beside a server.
     pub fn new(store: Store, clock: Arc<dyn Clock>, config: Config) -> Self {
-        let (auth, serving, runtime) = (Auth::default(), RwLock::default(), OnceLock::new());
-        Self(Arc::new(Inner { store, clock, config, auth, serving, runtime }))
+        let budget = Arc::new(Budget::new(config.key_index_bytes, config.key_indexes_bytes));
+        let context = Arc::new(Context::new(store, clock, config));
+        let opened = Arc::new(Opened::default());
+        let opened_ids: Arc<dyn OpenedSnapshots> = opened.clone();
+        let audit = Audit::new(&context, (&opened_ids,));
+        let auth = Auth::new(&context, (&audit, &opened_ids));
+        let hosts = Hosts::new(&context, (&audit,));
+        let clusters = Clusters::new(&context, (&hosts,));
+        let backups = Backups::new(&context, (&audit, &hosts, &clusters));
+        let keys = Keys::new(&context, (&audit, &auth, &clusters, &backups, &opened, &budget));
+        let operations = Operations::new(&context, (&audit, &auth, &hosts, &clusters, &backups, &keys));
+        let (jobs, standing) = (Jobs::new(context.clone()), Arc::default());
+        Self { audit, auth, hosts, clusters, backups, keys, operations, jobs, standing, context }
     }
 
-    /// Brings up SSH, the pollers and the engine, and resumes what an ended console left. Once per process.
+    /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Once per process.
     ///
     /// # Errors
     /// The store cannot be read, the SSH agent cannot listen, or it was started before.
     pub async fn bring_up(&self) -> Result<(), CoreError> {
-        let key = self.own_ssh_key().await?;
-        let pool = HostPool::new(&self.runtime_dir(), &key)
-            .await
-            .map_err(|e| CoreError::caused("the SSH part could not start", e))?;
-        let (clock, reach) = (self.0.clock.clone(), Arc::new(self.clone()));
-        let live = Live::new(&self.0.config.version, clock, reach.clone(), reach);
-        let inventory = Arc::new(ConsoleInventory::new(self.clone()));
-        let planner = Planner { inventory, hosts: pool.clone() };
-        let events = Arc::new(Broadcast::new(self.clone()));
-        let engine = Engine::new(self.0.store.clone(), planner, events, self.0.config.abort_after_log_entries);
-        let (tasks, keys) = (HostTasks::default(), KeyParts::new(&self.0.config));
-        let (snapshots, throwaways) = (SnapshotParts::default(), ThrowawayParts::default());
-        let (standing, stop) = (Standing::default(), CancellationToken::new());
-        let runtime = Runtime { pool, engine, live, tasks, keys, snapshots, throwaways, standing, stop };
-        self.0.runtime.set(runtime).map_err(|_| CoreError::internal("the console was started twice"))?;
-        self.offer_own_keys().await?;
-        // First of all: nothing may act on what an old database says.
+        let key = self.hosts.own_ssh_key().await?;
+        let pool = HostPool::new(&self.runtime_dir(), &key).await;
+        self.hosts.set_pool(pool.map_err(|e| CoreError::caused("the SSH part could not start", e))?)?;
+        let clusters = Arc::new(self.clusters.clone());
+        self.set_live(Live::new(&self.config.version, self.clock.clone(), clusters.clone(), clusters))?;
+        self.operations.start_engine()?;
+        self.hosts.offer_own_keys().await?;
+        // Before anything acts on the rows of an outdated database.
         let restored = self.settle_restored().await?;
         if let Some(after) = &restored {
             tracing::warn!(
@@ -87,35 +97,55 @@ impl Console {
                 "this database is a copy that was put here; what it says was under way rests"
             );
         }
-        self.sweep_throwaways().await;
-        self.relocate_vaults().await?;
-        self.have_a_vault().await?;
-        self.tidy_snapshots().await?;
-        self.tidy_console_backups().await?;
-        self.end_left_drills(restored.is_some()).await?;
-        self.check_left_content().await?;
-        self.watch_all_clusters().await?;
-        self.ask_new_hosts().await?;
-        self.spawn_housekeeping();
-        self.show_unfinished().await?;
-        let resumed = self.runtime()?.engine.recover().await?;
+        self.backups.sweep_throwaways().await;
+        self.backups.have_a_vault().await?;
+        self.backups.tidy_snapshots().await?;
+        self.backups.tidy_console_backups().await?;
+        self.backups.end_left_drills(restored.is_some()).await?;
+        self.backups.check_left_content().await?;
+        self.clusters.watch_all_clusters().await?;
+        self.hosts.ask_new_hosts().await?;
+        self.start_jobs();
+        self.operations.show_unfinished().await?;
+        let resumed = self.operations.engine()?.recover().await?;
         if resumed > 0 {
             tracing::info!(resumed, "unfinished operations were taken up again");
         }
         Ok(())
     }
 
-    /// Closes SSH connections and stops the pollers; running operations are taken up at the next start.
+    fn start_jobs(&self) {
+        let jobs = &self.jobs;
+        self.audit.start_shipping_jobs(jobs);
+        self.auth.start_session_expiry_job(jobs);
+        self.clusters.start_unit_state_job(jobs);
+        self.clusters.start_maintenance_expiry_job(jobs);
+        self.backups.start_snapshot_schedule_job(jobs);
+        self.backups.start_revision_mark_job(jobs);
+        self.backups.start_drill_job(jobs);
+        self.backups.start_drill_cleanup_job(jobs);
+        self.backups.start_console_backup_job(jobs);
+        self.keys.start_idle_index_job(jobs);
+        self.operations.start_host_task_job(jobs);
+        self.operations.start_approval_expiry_job(jobs);
+        self.start_backup_status_job();
+        jobs.every("prune", PRUNE_INTERVAL, &self.context, |context| async move {
+            Ok(context.store.prune(context.now()).await?)
+        });
+    }
+
+    /// Closes SSH connections and stops the pollers; running operations resume at the next start.
     pub async fn stop(&self) {
-        if let Some(runtime) = self.0.runtime.get() {
-            // First of all: a step that finds closed what it needs would count as failed.
-            runtime.engine.stop().await;
-            runtime.stop.cancel();
-            runtime.keys.close();
-            self.end_throwaways().await;
-            runtime.live.close().await;
-            runtime.pool.close().await;
-        }
+        let (Ok(engine), Ok(live), Ok(pool)) = (self.operations.engine(), self.live(), self.hosts.pool()) else {
+            return;
+        };
+        // First, because a step would fail if its connection closed under it.
+        engine.stop().await;
+        self.stop.cancel();
+        self.keys.close_keys().await;
+        self.backups.end_throwaways().await;
+        live.close().await;
+        pool.close().await;
     }
 
     /// Whether the console can work just now: its database can be written. Writes nothing.
@@ -123,28 +153,20 @@ impl Console {
     /// # Errors
     /// Why it cannot.
     pub async fn ready(&self) -> Result<(), CoreError> {
-        Ok(self.0.store.ready().await?)
-    }
-
-    pub(crate) fn runtime(&self) -> Result<&Runtime, CoreError> {
-        self.0.runtime.get().ok_or_else(|| CoreError::internal("this needs a running console"))
+        Ok(self.store.ready().await?)
     }
 
     /// Sockets have paths of at most 108 bytes, and ssh's configuration quotes nothing: a deep data directory, or one
     /// with blanks in its path, gets a short place of its own.
     fn runtime_dir(&self) -> PathBuf {
         const LONGEST: usize = 48;
-        let inside = self.0.config.data_dir.join("run");
+        let inside = self.config.data_dir.join("run");
         let plain = |b: &u8| b.is_ascii_alphanumeric() || b"/._-".contains(b);
         if inside.as_os_str().len() <= LONGEST && inside.as_os_str().as_encoded_bytes().iter().all(plain) {
             return inside;
         }
         use sha2::{Digest, Sha256};
-        let digest = Sha256::digest(self.0.config.data_dir.as_os_str().as_encoded_bytes());
+        let digest = Sha256::digest(self.config.data_dir.as_os_str().as_encoded_bytes());
         std::env::temp_dir().join(format!("quorate-{}", hex::encode(&digest[..6])))
-    }
-
-    pub(crate) fn random(&self) -> [u8; 10] {
-        random::bytes()
     }
 }

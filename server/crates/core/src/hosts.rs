@@ -1,25 +1,27 @@
-//! Registered hosts: listing, editing, forgetting. Invariant: forgetting touches the console only; a sudo
-//! password goes in and never comes out. What a host is trusted by is in `trust` and `pasted`, logging in and facts are in `contact`,
-//! what is on the way to one in `reach`, how they come in `add`, what is done with many at once in `many` and `sweep`, what happened to one in `history`.
+//! Hosts: registration, trust, SSH connections and keys. Forgetting a host changes nothing on it, and sudo passwords
+//! are never returned.
 
 mod add;
 mod contact;
 mod history;
+mod host_cas;
+mod in_use;
 mod judge;
 mod many;
 mod pasted;
 mod reach;
+mod releases;
+pub mod ssh_keys;
 mod sweep;
 mod tasks;
 mod trust;
 
 pub(crate) use history::tell as tell_history;
-pub(crate) use tasks::HostTasks;
 
 use crate::{
     actor::Actor,
-    audit::AuditDraft,
-    console::Console,
+    audit::{Audit, AuditDraft},
+    context::{area, start_once, started},
     error::CoreError,
     permit::{Permit, act},
 };
@@ -32,8 +34,10 @@ use quorate_domain::{
     names::{SshTarget, check_name},
     plan::Check,
 };
+use quorate_remote::HostPool;
 use quorate_store::{HostAddress, NewHostEvent, PastedKeys, StoreError, Tx};
 use secrecy::{ExposeSecret, SecretString};
+use std::sync::OnceLock;
 
 /// What can be changed about a host.
 #[derive(Clone)]
@@ -52,13 +56,27 @@ pub struct HostEdit {
     pub sudo_password: Option<SecretString>,
 }
 
-impl Console {
+area! {
+    /// Hosts and the SSH connections to them.
+    Hosts { audit: Audit }
+    state { tasks: tasks::HostTasks, pool: OnceLock<HostPool> }
+}
+
+impl Hosts {
+    pub(crate) fn set_pool(&self, pool: HostPool) -> Result<(), CoreError> {
+        start_once(&self.pool, pool)
+    }
+
+    pub(crate) fn pool(&self) -> Result<&HostPool, CoreError> {
+        started(&self.pool)
+    }
+
     /// All hosts by name, with the cluster each carries and the operation that claims it.
     ///
     /// # Errors
     /// The storage failed.
     pub async fn hosts(&self, permit: &Permit<act::ViewHosts>) -> Result<Vec<HostSummary>, CoreError> {
-        let hosts = self.0.store.hosts().await?;
+        let hosts = self.store.hosts().await?;
         self.without_hidden(permit.actor(), hosts).await
     }
 
@@ -85,7 +103,7 @@ impl Console {
         if seen.is_all() {
             return Ok(hosts);
         }
-        let mut working = self.0.store.claims_of_clusters().await?;
+        let mut working = self.store.claims_of_clusters().await?;
         working.retain(|(cluster, _)| !seen.sees(cluster));
         for host in &mut hosts {
             let carries = host.cluster.take_if(|cluster| !seen.sees(cluster)).is_some();
@@ -114,7 +132,7 @@ impl Console {
     /// # Errors
     /// The console is not running.
     pub async fn console_key(&self, _permit: &Permit<act::ViewHosts>) -> Result<ConsoleKey, CoreError> {
-        Ok(self.runtime()?.pool.own_key().describe())
+        Ok(self.pool()?.own_key().describe())
     }
 
     /// Changes name, address, way or elevation. Another address or port means another machine: trust starts anew.
@@ -144,13 +162,13 @@ impl Console {
         if moved {
             self.no_drill_runs_on(id, &row.name).await?;
         }
-        let now = self.0.clock.now();
+        let now = self.clock.now();
         let SshTarget { user, address, port } = target;
         let HostEdit { name, jump, key, elevation, .. } = edit;
         // Also where it moved: it may be the same machine under a new address.
         let key = self.key_to_note(&row, key).await?;
         let changed = HostAddress { name, address, port, user, jump, key, elevation };
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         let known = tx.hosts().await?;
         if let Some(used) = jump::behind(&known, id).into_iter().find(|host| host.operation.is_some()) {
             let title = format!("An operation works on {}, which is reached through this host", used.name);
@@ -184,7 +202,7 @@ impl Console {
             self.keep_password(permit, &mut tx, id, &changed.name, edit.sudo_password.as_ref()).await?;
         }
         tx.commit().await?;
-        self.runtime()?.pool.forget(id).await;
+        self.pool()?.forget(id).await;
         let trusted = matches!(row.trust, Trust::Trusted { .. });
         let entered = |host: &HostSummary| (host.user.clone(), host.jump.clone(), host.key.clone(), host.elevation);
         if moved || (!trusted && then.jump != row.jump) {
@@ -209,10 +227,10 @@ impl Console {
     ) -> Result<HostSummary, CoreError> {
         check_password(password.as_ref())?;
         let row = self.host_summary(id).await?;
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         self.keep_password(permit, &mut tx, id, &row.name, password.as_ref()).await?;
         tx.commit().await?;
-        self.runtime()?.pool.forget(id).await;
+        self.pool()?.forget(id).await;
         if row.elevation == Elevation::SudoPassword && matches!(row.trust, Trust::Trusted { .. }) {
             self.look_again(id);
         }
@@ -227,7 +245,7 @@ impl Console {
         name: &str,
         password: Option<&SecretString>,
     ) -> Result<(), CoreError> {
-        let now = self.0.clock.now();
+        let now = self.clock.now();
         let sealed = password.map(|p| (SecretId::from_random(self.random()), p));
         tx.set_host_password(id, sealed, now).await?;
         let (detail, text) = match password {
@@ -254,21 +272,21 @@ impl Console {
             return Err(CoreError::conflict(title));
         }
         self.no_drill_needs(id, &host.name).await?;
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         tx.delete_host(id).await?;
-        AuditDraft::by(permit.actor(), "host.forget", &host.name).write(&mut tx, self.0.clock.now()).await?;
+        AuditDraft::by(permit.actor(), "host.forget", &host.name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        self.runtime()?.pool.forget(id).await;
-        self.tell(LiveMessage::HostChanged { host: id.clone() });
+        self.pool()?.forget(id).await;
+        self.publish(LiveMessage::HostChanged { host: id.clone() });
         Ok(())
     }
 
     pub(crate) async fn host_summary(&self, id: &HostId) -> Result<HostSummary, CoreError> {
-        self.0.store.host(id).await?.ok_or_else(|| CoreError::not_found("host", id))
+        self.store.host(id).await?.ok_or_else(|| CoreError::not_found("host", id))
     }
 
     async fn told(&self, id: &HostId) -> Result<HostSummary, CoreError> {
-        self.tell(LiveMessage::HostChanged { host: id.clone() });
+        self.publish(LiveMessage::HostChanged { host: id.clone() });
         self.host_summary(id).await
     }
 }
@@ -310,13 +328,13 @@ mod tests {
         let (gone, seen) = (ClusterId::from_random([1; 10]), ClusterId::from_random([2; 10]));
         let row = |cluster: &ClusterId| {
             let target = SshTarget::parse("root@10.0.0.1").expect("a target");
-            let row = console.new_row(target, "near".into(), None, Timestamp(1));
+            let row = console.hosts.new_row(target, "near".into(), None, Timestamp(1));
             HostSummary { cluster: Some(cluster.clone()), ..row }
         };
         let clusters = vec![RoleIn { cluster: gone.clone(), role: ClusterRole::None }];
         let anna = Actor { rights: Rights { clusters, ..Rights::of(Role::Admin) }, ..Actor::cli() };
         let of = async |actor: &Actor| -> Vec<Option<ClusterId>> {
-            let hosts = console.without_hidden(actor, vec![row(&gone), row(&seen)]).await.expect("read");
+            let hosts = console.hosts.without_hidden(actor, vec![row(&gone), row(&seen)]).await.expect("read");
             hosts.into_iter().map(|host| host.cluster).collect()
         };
         assert_eq!(of(&anna).await, [None, Some(seen.clone())]);

@@ -1,6 +1,5 @@
-//! Keys of clusters: browsing, values, who may. Invariant: what somebody gets to see is what the console's rules and etcd's own
-//! permissions both allow; values of masked keys leave only when somebody asked for them, which leaves an audit row; audit
-//! rows never hold a value. How keys are indexed, searched and shown is the crate `keys`'.
+//! Keys: browsing, editing, import and export. Both the console's key rules and etcd's permissions apply. Revealing a
+//! masked value is audited, and audit records never contain values.
 
 mod browse;
 pub(crate) mod client;
@@ -14,14 +13,15 @@ mod kept;
 mod lately;
 mod leases;
 mod members;
+mod opened;
 mod preview;
 mod rules;
 mod settings;
-mod told;
 mod undo;
 mod values;
 mod work;
 
+pub(crate) use self::opened::Opened;
 pub use edit::MovePermit;
 pub use export::{Export, ExportQuery};
 pub(crate) use files::KEPT_MILLIS;
@@ -29,7 +29,7 @@ pub use kept::Download;
 pub use quorate_keys::files::FileFormat;
 pub(crate) use work::{KeyPlace, places};
 
-use crate::{config::Config, error::CoreError};
+use crate::{audit::Audit, auth::Auth, backups::Backups, clusters::Clusters, context::area, error::CoreError};
 use client::Clients;
 use quorate_domain::ClusterId;
 use quorate_keys::{Budget, Keeper};
@@ -49,30 +49,36 @@ async fn unhurried<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static)
     tokio::task::spawn_blocking(work).await.map_err(|e| CoreError::caused("looking at keys broke off", e))
 }
 
-/// What a running console knows of clusters' keys.
-pub(crate) struct KeyParts {
+area! {
+    /// The keys of clusters and of opened snapshots.
+    Keys { audit: Audit, auth: Auth, clusters: Clusters, backups: Backups, opened: Arc<Opened>, budget: Arc<Budget> }
+    state { parts: KeyParts }
+}
+
+/// The connections and indexes of each cluster.
+#[derive(Default)]
+struct KeyParts {
     clients: Clients,
     granted: Granted,
     indexes: Looked<Keeper>,
-    budget: Arc<Budget>,
 }
 
-impl KeyParts {
-    pub(crate) fn new(config: &Config) -> Self {
-        let budget = Arc::new(Budget::new(config.key_index_bytes, config.key_indexes_bytes));
-        Self { clients: Clients::default(), granted: Granted::default(), indexes: Looked::default(), budget }
-    }
-
-    /// Leaves nothing of a cluster that the console does not know any more.
+impl Keys {
+    /// Drops the connections, permissions and index of a cluster.
     pub(crate) fn forget(&self, cluster: &ClusterId) {
-        self.indexes.drop_one(cluster);
-        self.granted.forget(cluster);
-        self.clients.forget(cluster);
+        self.parts.indexes.drop_one(cluster);
+        self.parts.granted.forget(cluster);
+        self.parts.clients.forget(cluster);
     }
 
-    /// Ends all indexes.
-    pub(crate) fn close(&self) {
-        self.indexes.close();
+    /// Drops all indexes and closes all opened snapshots.
+    pub(crate) async fn close_keys(&self) {
+        self.parts.indexes.close();
+        for etcd in self.opened.close() {
+            if let Err(error) = etcd.end().await {
+                tracing::warn!(%error, "could not remove a temporary etcd");
+            }
+        }
     }
 }
 

@@ -1,58 +1,38 @@
-//! The one service layer: pages, server functions, `/api/v1` and SSE call `Console`'s methods and nothing below.
+//! The service layer behind the pages, the API and the command line. Every user action needs a [`Permit`].
 //!
-//! Invariant: whoever calls shows a `Permit`; no method acts for "somebody". SQL, SSH and gRPC live in the crates
-//! below; HTTP lives above.
+//! [`Console`] holds seven areas. Each owns its state and uses only the areas before it: [`audit`], [`auth`], [`hosts`],
+//! [`clusters`], [`backups`], [`keys`], [`operations`]. The other modules are shared and use no area.
 
 pub mod actor;
-pub mod approvals;
 pub mod audit;
+pub mod auth;
+pub mod backups;
 pub mod clock;
 pub mod clusters;
 pub mod config;
 pub mod console;
-mod console_backups;
-mod credentials;
-pub mod drills;
+pub mod context;
 pub mod error;
-mod exposition;
-mod fleet;
-mod host_cas;
-mod host_tasks;
 pub mod hosts;
-mod housekeeping;
-mod inventory;
-mod journals;
+mod jobs;
 pub mod keys;
 pub mod live;
-mod maintenance;
-pub mod oidc;
-mod opened;
 pub mod operations;
 pub mod permit;
-mod releases;
-mod restored;
-mod second_factor;
-mod serving;
-pub mod sessions;
-pub mod setup;
-pub mod snapshots;
-pub mod ssh_keys;
+mod random;
 #[cfg(test)]
 mod testing;
-mod throwaways;
-pub mod tokens;
-pub mod users;
-pub mod vaults;
 
 pub use actor::{Actor, Via};
+pub use auth::{
+    oidc::{Arrived, OidcAnswer, OidcAttempt},
+    sessions::{Entered, Halfway, LoggedIn},
+    users::{KNOWN_SECONDS, KnownBrowser},
+};
 pub use config::Config;
-pub use console::Console;
+pub use console::{AfterRestore, Console};
 pub use error::CoreError;
 pub use hosts::HostEdit;
-pub use oidc::{Arrived, OidcAnswer, OidcAttempt};
 pub use permit::{Permit, RunPermit, act};
 pub use quorate_etcd::Material;
 pub use quorate_store::SnapshotFilter;
-pub use restored::AfterRestore;
-pub use sessions::{Entered, Halfway, LoggedIn};
-pub use users::{KNOWN_SECONDS, KnownBrowser};

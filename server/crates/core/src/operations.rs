@@ -1,19 +1,32 @@
-//! Planning, steering and reading operations. Invariant: a plan changes nothing, and a choice is written with its audit row in one
-//! transaction. How far a plan may reach is asked in `reach`; how one becomes an operation is in `start`; who does not see which keys one
-//! is about is in `veil`.
+//! Operations: planning, starting, steering and approvals. Planning changes nothing, and each choice commits with its
+//! audit record.
 
+pub mod approvals;
+mod clusters;
+mod host_tasks;
+mod inventory;
 mod reach;
+mod redaction;
 mod start;
-mod veil;
 
+use crate::{
+    audit::Audit,
+    auth::Auth,
+    backups::Backups,
+    clusters::Clusters,
+    context::{area, start_once, started},
+    hosts::Hosts,
+    keys::Keys,
+};
+use quorate_operations::{Engine, Planner};
 use reach::named_cluster;
+pub(crate) use redaction::redact;
 pub(crate) use start::{By, Go, whatever_the_caller_does};
-pub(crate) use veil::veil;
+use std::sync::{Arc, OnceLock};
 
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
     permit::{Act, Permit, RunPermit, act, scope_of},
 };
@@ -51,19 +64,37 @@ impl From<OperationError> for CoreError {
     }
 }
 
-impl Console {
+area! {
+    /// Plans, operations and approvals.
+    Operations { audit: Audit, auth: Auth, hosts: Hosts, clusters: Clusters, backups: Backups, keys: Keys }
+    state { engine: OnceLock<Engine>, host_task_pauses: host_tasks::Pauses }
+}
+
+impl Operations {
+    /// Creates the engine. It resumes no operation until its `recover` is called.
+    pub(crate) fn start_engine(&self) -> Result<(), CoreError> {
+        let inventory = Arc::new(inventory::ConsoleInventory::new(self.clone()));
+        let planner = Planner { inventory, hosts: self.hosts.pool()?.clone() };
+        let events = Arc::new(inventory::Broadcast::new(self.clone()));
+        start_once(&self.engine, Engine::new(self.store.clone(), planner, events, self.config.abort_after_log_entries))
+    }
+
+    pub(crate) fn engine(&self) -> Result<&Engine, CoreError> {
+        started(&self.engine)
+    }
+
     /// Asks whether `actor` may plan and start operations of this kind with these parameters: in the cluster that they name, or
     /// in the console. What a plan turns out to be about is asked once there is one.
     ///
     /// # Errors
-    /// `Invalid` for an unknown kind, else as [`Console::permit`].
+    /// `Invalid` for an unknown kind, else as `Auth::permit`.
     pub async fn permit_run(
         &self,
         actor: &Actor,
         kind: &str,
         params: &serde_json::Value,
     ) -> Result<RunPermit, CoreError> {
-        self.permit_class(actor, kind_named(kind)?.traits().class, scope_of(named_cluster(params).as_ref())).await
+        self.auth.permit_class(actor, kind_named(kind)?.traits().class, scope_of(named_cluster(params).as_ref())).await
     }
 
     /// Looks at the facts and answers the plan. Changes nothing.
@@ -83,9 +114,9 @@ impl Console {
     ) -> Result<Plan, CoreError> {
         let cluster = named_cluster(&params);
         let params = kind_named(kind)?.params(&params).map_err(|error| PlanError::Shape(error.to_string()))?;
-        self.check_keys(permit.actor(), &params).await?;
+        self.keys.check_keys(permit.actor(), &params).await?;
         self.check_references(permit, cluster.as_ref(), params.references()).await?;
-        let plan = self.runtime()?.engine.plan(params).await?;
+        let plan = self.engine()?.plan(params).await?;
         if plan.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));
         }
@@ -110,7 +141,7 @@ impl Console {
         };
         let limit = limit.clamp(1, LIST_MAX);
         let seen = permit.actor().rights.seen();
-        Ok(self.0.store.operation_summaries(limit, before, cluster.as_ref(), &seen).await?)
+        Ok(self.store.operation_summaries(limit, before, cluster.as_ref(), &seen).await?)
     }
 
     /// One operation in full; the choices are those open to the permit's holder, and keys that they do not see are not named.
@@ -124,20 +155,20 @@ impl Console {
     ) -> Result<OperationDetail, CoreError> {
         let row = self.operation_for(permit, id).await?;
         let mut plan: PlanView = stored(&row.view_json)?;
-        let output = self.0.store.output(id, 0, OUTPUT_MAX).await?;
-        let whole = self.0.store.operation_with_log(id).await?;
+        let output = self.store.output(id, 0, OUTPUT_MAX).await?;
+        let whole = self.store.operation_with_log(id).await?;
         let (summary, log) = whole.ok_or_else(|| CoreError::not_found("operation", id))?;
         let (class, soaked) = (row.class, summary.soaked);
         let progress = Progress::replay(row.step_count as usize, &log).map_err(CoreError::internal)?;
         // Whoever takes it over gets what is left: what is done would stop members that serve.
         plan.runbook = runbook::left(&row, &progress, &plan.runbook);
-        veil(&permit.actor().rights, &mut plan);
+        redact(&permit.actor().rights, &mut plan);
         let skippable: Vec<bool> = plan.steps.iter().map(|s| s.skippable).collect();
         let choices = choices(&progress, &skippable, plan.point_of_no_return)
             .into_iter()
             .filter(|&choice| permit.actor().rights.allows(choice_action(choice), &scope_of(row.cluster.as_ref())))
             .collect();
-        let approval = self.0.store.approval_of(id).await?;
+        let approval = self.store.approval_of(id).await?;
         let steps = progress.steps;
         Ok(OperationDetail { summary, plan, steps, log, output, choices, class, soaked, approval })
     }
@@ -153,7 +184,7 @@ impl Console {
         after: i64,
     ) -> Result<Vec<OutputLine>, CoreError> {
         self.operation_for(permit, id).await?;
-        Ok(self.0.store.output(id, after, OUTPUT_MAX).await?)
+        Ok(self.store.output(id, after, OUTPUT_MAX).await?)
     }
 
     /// Proceed, retry, skip, undo, cancel or hand over, by the role in the operation's cluster. While another user has the cluster
@@ -164,15 +195,17 @@ impl Console {
     pub async fn steer(&self, actor: &Actor, id: &OperationId, choice: Choice) -> Result<OperationSummary, CoreError> {
         let row = match choice_action(choice) {
             quorate_domain::Action::SteerOperations => {
-                self.operation_for(&self.permit_operation::<act::SteerOperations>(actor, id).await?, id).await?
+                self.operation_for(&self.auth.permit_operation::<act::SteerOperations>(actor, id).await?, id).await?
             }
-            _ => self.operation_for(&self.permit_operation::<act::OverrideOperations>(actor, id).await?, id).await?,
+            _ => {
+                self.operation_for(&self.auth.permit_operation::<act::OverrideOperations>(actor, id).await?, id).await?
+            }
         };
         if matches!(choice, Choice::Undo | Choice::Proceed) {
-            self.check_dangerous(actor, &row.title).await?;
+            self.auth.check_dangerous(actor, &row.title).await?;
         }
         if let Some(cluster) = row.cluster.as_ref().filter(|_| !matches!(choice, Choice::Cancel | Choice::HandOver)) {
-            self.check_maintenance(cluster, &row.cluster_name, &actor.user).await?;
+            self.clusters.check_maintenance(cluster, &row.cluster_name, &actor.user).await?;
         }
         let action = format!("operation.{}", choice.as_str().replace('-', "_"));
         self.steer_by(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &row.title)).await?;
@@ -190,10 +223,10 @@ impl Console {
         who: &str,
         draft: AuditDraft,
     ) -> Result<(), CoreError> {
-        let engine = &self.runtime()?.engine;
-        let mut tx = self.0.store.begin().await?;
+        let engine = self.engine()?;
+        let mut tx = self.store.begin().await?;
         let (entry, progress) = engine.steer(&mut tx, row, choice, who).await?;
-        draft.detail(row.id.as_str()).write(&mut tx, self.0.clock.now()).await?;
+        draft.detail(row.id.as_str()).write(&mut tx, self.clock.now()).await?;
         let (engine, steered) = (engine.clone(), row.id.clone());
         whatever_the_caller_does(async move {
             tx.commit().await?;
@@ -214,11 +247,11 @@ impl Console {
     }
 
     async fn operation_row(&self, id: &OperationId) -> Result<OperationRow, CoreError> {
-        self.0.store.operation(id).await?.ok_or_else(|| CoreError::not_found("operation", id))
+        self.store.operation(id).await?.ok_or_else(|| CoreError::not_found("operation", id))
     }
 
     pub(crate) async fn operation_summary(&self, id: &OperationId) -> Result<OperationSummary, CoreError> {
-        self.0.store.operation_summary(id).await?.ok_or_else(|| CoreError::not_found("operation", id))
+        self.store.operation_summary(id).await?.ok_or_else(|| CoreError::not_found("operation", id))
     }
 }
 

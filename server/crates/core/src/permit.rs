@@ -1,8 +1,7 @@
-//! Permits: a proof that somebody may do something, without which no service method can be called. Invariant: the
-//! only way to get one is `Console::permit`, which asks `domain::access` and writes a row when the answer is no (the one exception
-//! is `RunPermit::of_another`, which asks the same about somebody who is not the one who asks, and writes none); a
-//! method takes the object it acts on from the permit's scope, or asks again about the cluster of the object that it was
-//! given, so a check for one object never serves another. What belongs to a cluster that somebody does not see is not found.
+//! Permits: proof that an actor may do something, which every service method requires.
+//!
+//! A method takes its object from the permit's scope, or checks the cluster of the object that it was given, so a permit for one
+//! object never serves another. Objects of a cluster that the actor cannot see are reported as not found.
 
 use crate::{
     actor::{Actor, Via},
@@ -11,7 +10,7 @@ use crate::{
     error::CoreError,
 };
 use quorate_domain::{
-    Action, ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId, TokenScope,
+    Action, ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Role, Scope, SnapshotId, TokenScope,
     access::allows,
     audit::AuditOutcome,
     keys::{self, Key},
@@ -75,7 +74,7 @@ acts!(
     ManageOwnTokens,
 );
 
-/// A proof that `actor` may do `A` in a scope. Made by [`Console::permit`], and beside it by `RunPermit::of_another` only.
+/// A proof that `actor` may do `A` in a scope. Made by `Auth::permit`, and beside it by `RunPermit::of_another` only.
 #[derive(Clone, Debug)]
 pub struct Permit<A: Act> {
     actor: Actor,
@@ -84,6 +83,16 @@ pub struct Permit<A: Act> {
 }
 
 impl<A: Act> Permit<A> {
+    /// The permit, or the reason for refusing it. `opened` is the scope of the snapshot's cluster if `scope` is an opened snapshot.
+    /// Only `Auth::permit` calls this, so that refusals are audited.
+    pub(crate) fn issue(actor: &Actor, scope: &Scope, opened: Option<&Scope>) -> Result<Self, String> {
+        let refused = match opened {
+            Some(of) => opened_refusal(actor, A::ACTION, of),
+            None => refusal(actor, A::ACTION, scope),
+        };
+        refused.map_or_else(|| Ok(Self { actor: actor.clone(), scope: scope.clone(), act: PhantomData }), Err)
+    }
+
     /// Who holds it.
     pub fn actor(&self) -> &Actor {
         &self.actor
@@ -181,192 +190,28 @@ impl RunPermit {
     }
 }
 
-impl Console {
-    /// Asks whether `actor` may do `A` in `scope`. A refusal is written to the audit trail.
-    ///
-    /// # Errors
-    /// `Forbidden` when the role, the rules for keys, or the kind of token does not allow it; `NotFound` for a cluster that the
-    /// actor does not see, as if there were none.
-    pub async fn permit<A: Act>(&self, actor: &Actor, scope: Scope) -> Result<Permit<A>, CoreError> {
-        let refused = match self.opened_scope(&scope) {
-            Some(of) => self.opened_refusal(actor, A::ACTION, &of),
-            None => refusal(actor, A::ACTION, &scope),
-        };
-        let Some(why) = refused else { return Ok(Permit { actor: actor.clone(), scope, act: PhantomData }) };
-        let object = self.told_object(actor, &scope).await;
-        self.record_denial(actor, &action_name(A::ACTION), &object, &why).await;
-        Err(hidden(actor, A::ACTION, &scope).unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, why).into()))
-    }
-
-    /// Asks whether `actor` may do `A` with a snapshot: in its cluster, if it has one or had one that is forgotten. That there
-    /// is none is the method's to say, also of one that the actor does not see.
-    ///
-    /// # Errors
-    /// As [`Console::permit`].
-    pub async fn permit_snapshot<A: Act>(&self, actor: &Actor, id: &SnapshotId) -> Result<Permit<A>, CoreError> {
-        let of = self.0.store.snapshot(id).await?.and_then(|snapshot| snapshot.whose().cloned());
-        self.permit(actor, seen_scope(actor, of)).await
-    }
-
-    /// The same with a drill.
-    ///
-    /// # Errors
-    /// As [`Console::permit`].
-    pub async fn permit_drill<A: Act>(&self, actor: &Actor, id: &DrillId) -> Result<Permit<A>, CoreError> {
-        let of = self.0.store.drill(id).await?.and_then(|drill| drill.cluster);
-        self.permit(actor, seen_scope(actor, of)).await
-    }
-
-    /// The same with an operation.
-    ///
-    /// # Errors
-    /// As [`Console::permit`].
-    pub async fn permit_operation<A: Act>(&self, actor: &Actor, id: &OperationId) -> Result<Permit<A>, CoreError> {
-        let of = self.0.store.cluster_of_operation(id).await?;
-        self.permit(actor, seen_scope(actor, of)).await
-    }
-
-    /// The same with a request for approval.
-    ///
-    /// # Errors
-    /// As [`Console::permit`].
-    pub async fn permit_approval<A: Act>(&self, actor: &Actor, id: &ApprovalId) -> Result<Permit<A>, CoreError> {
-        let of = self.0.store.approval_request(id).await?.map(|request| request.cluster);
-        self.permit(actor, seen_scope(actor, of)).await
-    }
-
-    /// Asks whether `actor` may run what a request for approval asks for, and so decide it.
-    ///
-    /// # Errors
-    /// As [`Console::permit`].
-    pub async fn permit_decision(&self, actor: &Actor, id: &ApprovalId) -> Result<RunPermit, CoreError> {
-        let request = self.0.store.approval_request(id).await?;
-        match request.filter(|request| actor.rights.sees(&request.cluster)) {
-            Some(request) => self.permit_class(actor, request.class, Scope::Cluster(request.cluster)).await,
-            None => self.permit_class(actor, OperationClass::Guarded, Scope::Global).await,
-        }
-    }
-
-    /// The same with a snapshot that is open, by the id it is open under.
-    ///
-    /// # Errors
-    /// As [`Console::permit`].
-    pub async fn permit_opened<A: Act>(&self, actor: &Actor, id: &ClusterId) -> Result<Permit<A>, CoreError> {
-        let of = self.opened_source(id).and_then(|(_, cluster)| cluster);
-        self.permit(actor, seen_scope(actor, of)).await
-    }
-
-    /// Asks whether `actor` may plan and start operations of `class` in `scope`.
-    ///
-    /// # Errors
-    /// As [`Console::permit`].
-    pub async fn permit_class(
-        &self,
-        actor: &Actor,
-        class: OperationClass,
-        scope: Scope,
-    ) -> Result<RunPermit, CoreError> {
-        Ok(match class {
-            OperationClass::Guarded => RunPermit::Guarded(self.permit(actor, scope).await?),
-            OperationClass::Dangerous => RunPermit::Dangerous(self.permit(actor, scope).await?),
-        })
-    }
-
-    /// The last gate before a start: a dangerous operation needs the password given again within five minutes (a
-    /// session) or the scope `destructive` (a token), and the typed name where the plan asks for one.
-    /// `title` names the operation in the audit row of a refusal.
-    ///
-    /// # Errors
-    /// `Reauthenticate`, `Forbidden`, or `Invalid` at the field `confirm`.
-    pub async fn check_start(
-        &self,
-        permit: &RunPermit,
-        title: &str,
-        wanted: Option<&str>,
-        typed: Option<&str>,
-    ) -> Result<(), CoreError> {
-        if permit.class() == OperationClass::Dangerous {
-            self.check_dangerous(permit.actor(), title).await?;
-        }
-        match wanted {
-            Some(name) if typed != Some(name) => {
-                Err(Problem::field("confirm", format!("Type the name {name} to confirm")).into())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// The half of [`Console::check_start`] that concerns the actor, for dangerous acts that are not operations.
-    ///
-    /// # Errors
-    /// `Reauthenticate` for a session, `Forbidden` for a token; both leave an audit row.
-    pub async fn check_dangerous(&self, actor: &Actor, title: &str) -> Result<(), CoreError> {
-        if let Via::Token { destructive: false, name, .. } = &actor.via {
-            let why = format!("The token {name} may not start destructive operations");
-            self.record_denial(actor, "operation.start", title, &why).await;
-            let problem = Problem::new(ProblemKind::Forbidden, why);
-            return Err(problem.with_detail("Make a token with the scope “destructive”.").into());
-        }
-        self.check_person(actor, "operation.start", title).await
-    }
-
-    /// Whether a person in the browser gave the password lately: somebody who finds an unlocked browser must not go on from there.
-    ///
-    /// # Errors
-    /// `Reauthenticate` for a session, with an audit row `action` about `object`.
-    pub(crate) async fn check_person(&self, actor: &Actor, action: &str, object: &str) -> Result<(), CoreError> {
-        let now = self.0.clock.now();
-        if !matches!(actor.via, Via::Session) || actor.reauthenticated_until.is_some_and(|until| until > now) {
-            return Ok(());
-        }
-        let title =
-            if actor.password { "Give your password again to go on" } else { "Prove again who you are to go on" };
-        let problem = Problem::new(ProblemKind::Reauthenticate, title)
-            .with_detail("It is asked for before what can do harm, and counts for five minutes.");
-        self.record_denial(actor, action, object, &problem.title).await;
-        Err(problem.into())
-    }
-
-    /// Refuses accounts to tokens that the command line did not make, where the permit itself is for something else.
-    ///
-    /// # Errors
-    /// `Forbidden`, with an audit row.
-    pub(crate) async fn check_accounts(&self, actor: &Actor, action: &str, object: &str) -> Result<(), CoreError> {
-        let Some(why) = account_refusal(actor) else { return Ok(()) };
-        self.record_denial(actor, action, object, &why).await;
-        Err(Problem::new(ProblemKind::Forbidden, why).into())
-    }
-
-    /// What a denial's row says it was about; whoever does not see a cluster reads the own rows, and finds no name there.
-    pub(crate) async fn told_object(&self, actor: &Actor, scope: &Scope) -> String {
-        match scope {
-            Scope::Cluster(cluster) | Scope::Keys(cluster, _) if !actor.rights.sees(cluster) => cluster.to_string(),
-            _ => self.scope_object(scope).await,
-        }
-    }
-
-    pub(crate) async fn record_denial(&self, actor: &Actor, action: &str, object: &str, why: &str) {
-        let draft = AuditDraft::by(actor, action, object).outcome(AuditOutcome::Denied).detail(why);
-        if let Err(error) = self.record(draft).await {
-            tracing::error!(error = %error, "a denial could not be written to the audit trail");
-        }
-    }
-}
-
-/// The scope of something of `cluster`; of a cluster that `actor` does not see there is nothing.
-fn seen_scope(actor: &Actor, cluster: Option<ClusterId>) -> Scope {
-    scope_of(cluster.filter(|cluster| actor.rights.sees(cluster)).as_ref())
-}
-
 /// The answer about a cluster that `actor` does not see: what anybody of that role hears about one that is not there. A token that
 /// is for other clusters is told that instead, whether it is there or not.
-fn hidden(actor: &Actor, action: Action, scope: &Scope) -> Option<CoreError> {
+pub(crate) fn hidden(actor: &Actor, action: Action, scope: &Scope) -> Option<CoreError> {
     let (Scope::Cluster(cluster) | Scope::Keys(cluster, _)) = scope else { return None };
     if actor.rights.is_for_others(cluster) {
         return None;
     }
     let there = actor.rights.sees(cluster) || !actor.rights.allows(action, &Scope::Global);
     (!there).then(|| CoreError::not_found("cluster", cluster))
+}
+
+/// Why `actor` may not do `action` with an opened snapshot of `scope`; none if it may. Who may read snapshots is an admin
+/// there, whom no rules for keys narrow.
+fn opened_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
+    if !matches!(action, Action::ViewKeys | Action::ReadValues) {
+        return Some("A snapshot that is open can only be read".to_owned());
+    }
+    let needed = Action::ReadSnapshots;
+    (!actor.rights.allows(needed, scope)).then(|| {
+        let role = actor.rights.role_for(scope).unwrap_or(Role::Viewer);
+        format!("The role {role} does not allow to look into snapshots; it takes {}", needed.least_role())
+    })
 }
 
 /// Why `actor` may not; none if it may.
@@ -399,7 +244,7 @@ fn limits_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String
     outside.then(|| format!("The token {name} is for some clusters only, and {what}"))
 }
 
-fn account_refusal(actor: &Actor) -> Option<String> {
+pub(crate) fn account_refusal(actor: &Actor) -> Option<String> {
     match &actor.via {
         Via::Token { cli: false, name, .. } => Some(format!(
             "The token {name} may not manage users or tokens; use the browser, or a token made by `quorate token create`"

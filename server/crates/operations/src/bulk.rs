@@ -11,8 +11,7 @@ use quorate_domain::{
     KeyFileId,
     cluster::ClusterRecord,
     keys::{ImportMode, ImportWhat, Key},
-    operation::OperationKind,
-    operation::thousands,
+    operation::{OperationKind, thousands},
     plan::{Check, Verdict},
     wide::Wide,
 };

@@ -55,8 +55,8 @@ pub async fn put_key(
     Id(id): Id<ClusterId>,
     Body(put): Body<PutKey>,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, put.key.0.clone())).await?;
-    Ok(edited(state.console.put_key(&permit, &put).await?))
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, put.key.0.clone())).await?;
+    Ok(edited(state.console.keys.put_key(&permit, &put).await?))
 }
 
 /// Takes a key away if it is still as it was seen.
@@ -72,8 +72,8 @@ pub async fn delete_key(
     Params(query): Params<DeleteQuery>,
 ) -> Result<Response, ApiProblem> {
     let delete = DeleteKey { key: written("key", &query.key)?, seen: query.seen };
-    let permit = state.console.permit::<act::DeleteKeys>(&caller.0, Scope::Keys(id, delete.key.0.clone())).await?;
-    Ok(edited(state.console.delete_key(&permit, &delete).await?))
+    let permit = state.console.auth.permit::<act::DeleteKeys>(&caller.0, Scope::Keys(id, delete.key.0.clone())).await?;
+    Ok(edited(state.console.keys.delete_key(&permit, &delete).await?))
 }
 
 /// Brings two changes of one text together, line by line, as after a lost race. Nothing is read or written: what comes out is for the
@@ -86,8 +86,8 @@ pub async fn merge_key_values(
     Id(id): Id<ClusterId>,
     Body(query): Body<MergeQuery>,
 ) -> Result<Json<Merged>, ApiProblem> {
-    let permit = state.console.permit::<act::ReadValues>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.merge_values(&permit, &query).await?))
+    let permit = state.console.auth.permit::<act::ReadValues>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.merge_values(&permit, &query).await?))
 }
 
 /// Renames a key, or copies it with `keep`, in one transaction; its lease goes along.
@@ -105,12 +105,12 @@ pub async fn move_key(
     let console = &state.console;
     let there = Scope::Keys(id.clone(), asked.from.0.clone());
     let from = if asked.keep {
-        MovePermit::Copy(console.permit(&caller.0, there).await?)
+        MovePermit::Copy(console.auth.permit(&caller.0, there).await?)
     } else {
-        MovePermit::Rename(console.permit(&caller.0, there).await?)
+        MovePermit::Rename(console.auth.permit(&caller.0, there).await?)
     };
-    let to = console.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, asked.to.0.clone())).await?;
-    Ok(edited(console.move_key(&from, &to, &asked).await?))
+    let to = console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, asked.to.0.clone())).await?;
+    Ok(edited(console.keys.move_key(&from, &to, &asked).await?))
 }
 
 /// Makes a key what it was at a revision.
@@ -125,8 +125,8 @@ pub async fn restore_key(
     Id(id): Id<ClusterId>,
     Body(restore): Body<RestoreKey>,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, restore.key.0.clone())).await?;
-    Ok(edited(state.console.restore_key(&permit, &restore).await?))
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, restore.key.0.clone())).await?;
+    Ok(edited(state.console.keys.restore_key(&permit, &restore).await?))
 }
 
 /// Changes that the console can take back, newest first.
@@ -137,8 +137,8 @@ pub async fn list_key_undos(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<Vec<KeyUndo>>, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.key_undos(&permit).await?))
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.key_undos(&permit).await?))
 }
 
 /// Takes a change back if the key is still as the change left it.
@@ -152,6 +152,6 @@ pub async fn undo_key_edit(
     caller: Caller,
     Ids(id, undo): Ids<ClusterId, KeyUndoId>,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(edited(state.console.undo_edit(&permit, &undo).await?))
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(edited(state.console.keys.undo_edit(&permit, &undo).await?))
 }

@@ -104,8 +104,8 @@ pub async fn list_key_files(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<Vec<KeyFile>>, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.key_files(&permit).await?))
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.key_files(&permit).await?))
 }
 
 /// A kept file as NDJSON, streamed. `Quorate-Keys` says how many keys are in it, `Quorate-Left-Out` how many are not, because their
@@ -131,8 +131,8 @@ pub async fn drop_key_file(
     caller: Caller,
     Ids(id, file): Ids<ClusterId, KeyFileId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.drop_key_file(&permit, &file).await?;
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.keys.drop_key_file(&permit, &file).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -146,8 +146,8 @@ pub async fn get_key_file_diff(
     Ids(id, file): Ids<ClusterId, KeyFileId>,
     Params(FileKeyQuery { key }): Params<FileKeyQuery>,
 ) -> Result<Json<ValueDiff>, ApiProblem> {
-    let permit = state.console.permit::<act::ReadValues>(&caller.0, Scope::Keys(id, key.0.clone())).await?;
-    Ok(Json(state.console.import_diff(&permit, &file, &key).await?))
+    let permit = state.console.auth.permit::<act::ReadValues>(&caller.0, Scope::Keys(id, key.0.clone())).await?;
+    Ok(Json(state.console.keys.import_diff(&permit, &file, &key).await?))
 }
 
 /// What an import of a kept file would do now, a part of the file an answer. Ask again with `from` until there is no `next`, and add up.
@@ -161,8 +161,8 @@ pub async fn preview_key_import(
     Ids(id, file): Ids<ClusterId, KeyFileId>,
     Body(query): Body<PreviewQuery>,
 ) -> Result<Json<ImportPreview>, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.preview_import(&permit, &file, &query).await?))
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.preview_import(&permit, &file, &query).await?))
 }
 
 /// What differs between two clusters, two revisions or two prefixes, a slice an answer. Ask again with `after`, `revision` and
@@ -177,10 +177,10 @@ pub async fn compare_keys(
 ) -> Result<Json<ComparePage>, ApiProblem> {
     let (other, prefix) = query.there(&id);
     let there = Scope::Keys(other.clone(), prefix.0.clone());
-    let there = state.console.permit::<act::ReadValues>(&caller.0, there).await?;
+    let there = state.console.auth.permit::<act::ReadValues>(&caller.0, there).await?;
     let here = Scope::Keys(id.clone(), query.prefix.0.clone());
-    let here = state.console.permit::<act::ReadValues>(&caller.0, here).await?;
-    Ok(Json(state.console.compare_keys(&here, &there, &query).await?))
+    let here = state.console.auth.permit::<act::ReadValues>(&caller.0, here).await?;
+    Ok(Json(state.console.keys.compare_keys(&here, &there, &query).await?))
 }
 
 /// How the values of a key differ between two clusters, two revisions or two names.
@@ -194,8 +194,8 @@ pub async fn compare_key_values(
 ) -> Result<Json<ValueDiff>, ApiProblem> {
     let (other, key) = query.there(&id);
     let there = Scope::Keys(other.clone(), key.0.clone());
-    let there = state.console.permit::<act::ReadValues>(&caller.0, there).await?;
+    let there = state.console.auth.permit::<act::ReadValues>(&caller.0, there).await?;
     let here = Scope::Keys(id.clone(), query.key.0.clone());
-    let here = state.console.permit::<act::ReadValues>(&caller.0, here).await?;
-    Ok(Json(state.console.compare_values(&here, &there, &query).await?))
+    let here = state.console.auth.permit::<act::ReadValues>(&caller.0, here).await?;
+    Ok(Json(state.console.keys.compare_values(&here, &there, &query).await?))
 }

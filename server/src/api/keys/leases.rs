@@ -38,8 +38,8 @@ pub async fn list_leases(
     Id(id): Id<ClusterId>,
     Params(query): Params<LeasesQuery>,
 ) -> Result<Json<LeasePage>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.leases(&permit, query.after, query.limit).await?))
+    let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.leases(&permit, query.after, query.limit).await?))
 }
 
 /// One lease with its keys: what would go with it.
@@ -50,8 +50,8 @@ pub async fn get_lease(
     caller: Caller,
     Ids(id, lease): Ids<ClusterId, LeaseId>,
 ) -> Result<Json<Lease>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.lease(&permit, lease).await?))
+    let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.lease(&permit, lease).await?))
 }
 
 /// Makes a lease.
@@ -63,8 +63,8 @@ pub async fn grant_lease(
     Id(id): Id<ClusterId>,
     Body(grant): Body<GrantLease>,
 ) -> Result<(StatusCode, Json<Lease>), ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok((StatusCode::CREATED, Json(state.console.grant_lease(&permit, &grant).await?)))
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok((StatusCode::CREATED, Json(state.console.keys.grant_lease(&permit, &grant).await?)))
 }
 
 /// Gives a lease its whole time again, once.
@@ -75,8 +75,8 @@ pub async fn keep_lease_alive(
     caller: Caller,
     Ids(id, lease): Ids<ClusterId, LeaseId>,
 ) -> Result<Json<Lease>, ApiProblem> {
-    let permit = state.console.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.keep_lease_alive(&permit, lease).await?))
+    let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.keep_lease_alive(&permit, lease).await?))
 }
 
 /// Ends a lease; its keys go with it. What is under them is kept as a file of keys for seven days, which can be imported.
@@ -87,7 +87,7 @@ pub async fn revoke_lease(
     caller: Caller,
     Ids(id, lease): Ids<ClusterId, LeaseId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.permit::<act::DeleteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.revoke_lease(&permit, lease).await?;
+    let permit = state.console.auth.permit::<act::DeleteKeys>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.keys.revoke_lease(&permit, lease).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -21,7 +21,7 @@ pub async fn list_key_rules(
     Id(id): Id<UserId>,
 ) -> Result<Json<Vec<KeyRule>>, ApiProblem> {
     let permit = caller.permit::<act::ManageKeys>(&state.console).await?;
-    Ok(Json(state.console.key_rules(&permit, &id).await?))
+    Ok(Json(state.console.keys.key_rules(&permit, &id).await?))
 }
 
 /// Replaces these rules.
@@ -34,6 +34,6 @@ pub async fn set_key_rules(
     Body(rules): Body<Vec<KeyRule>>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageKeys>(&state.console).await?;
-    state.console.set_key_rules(&permit, &id, &rules).await?;
+    state.console.keys.set_key_rules(&permit, &id, &rules).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -38,11 +38,11 @@ pub async fn search_keys(
     Body(search): Body<KeySearch>,
 ) -> Result<Json<SearchPage>, ApiProblem> {
     if search.in_values {
-        let permit = state.console.permit::<act::ReadValues>(&caller.0, Scope::Cluster(id)).await?;
-        return Ok(Json(state.console.search_values(&permit, &search).await?));
+        let permit = state.console.auth.permit::<act::ReadValues>(&caller.0, Scope::Cluster(id)).await?;
+        return Ok(Json(state.console.keys.search_values(&permit, &search).await?));
     }
-    let permit = state.console.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.search_keys(&permit, &search).await?))
+    let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.search_keys(&permit, &search).await?))
 }
 
 /// Measures values, up to 16 MiB of them an answer; pages and searches show the sizes from then on. Ask again with `after`
@@ -55,6 +55,6 @@ pub async fn scan_key_sizes(
     Id(id): Id<ClusterId>,
     Body(scan): Body<ScanSizes>,
 ) -> Result<Json<SearchPage>, ApiProblem> {
-    let permit = state.console.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.scan_key_sizes(&permit, &scan.prefix, scan.after.as_ref()).await?))
+    let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.scan_key_sizes(&permit, &scan.prefix, scan.after.as_ref()).await?))
 }

@@ -114,7 +114,7 @@ async fn reader(
     cluster: ClusterId,
     key: &Key,
 ) -> Result<Permit<act::ReadValues>, ApiProblem> {
-    Ok(state.console.permit(&caller.0, Scope::Keys(cluster, key.0.clone())).await?)
+    Ok(state.console.auth.permit(&caller.0, Scope::Keys(cluster, key.0.clone())).await?)
 }
 
 /// A value in a form for the eye, with what is known of its key. Take it from `/keys/value/raw` to have its bytes.
@@ -129,7 +129,7 @@ pub async fn get_key_value(
     let ShownQuery { key, revision, form, all, reveal } = query;
     let query = ValueQuery { key: written("key", &key)?, revision, form, all, reveal };
     let permit = reader(&state, &caller, id, &query.key).await?;
-    Ok(Json(state.console.value(&permit, &query).await?))
+    Ok(Json(state.console.keys.value(&permit, &query).await?))
 }
 
 /// The bytes of a value. The `ETag` is the `mod_revision` of its key.
@@ -153,14 +153,14 @@ pub async fn get_key_value_raw(
     let RawQuery { key, revision, reveal } = query;
     let mut query = ValueQuery { key: written("key", &key)?, revision, form: None, all: false, reveal: false };
     let permit = reader(&state, &caller, id, &query.key).await?;
-    let (written_at, read_at) = state.console.value_written(&permit, &query).await?;
+    let (written_at, read_at) = state.console.keys.value_written(&permit, &query).await?;
     let tag = tag(written_at);
     if headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes()) {
         return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
     }
     // Of the revision that the tag is of, whatever was written since.
     query = ValueQuery { revision: Some(read_at), reveal, ..query };
-    let bytes = state.console.value_bytes(&permit, &query).await?;
+    let bytes = state.console.keys.value_bytes(&permit, &query).await?;
     Ok(([(header::ETAG, tag)], attachment(&query.key, bytes)).into_response())
 }
 
@@ -176,7 +176,7 @@ pub async fn get_key_history(
     let ChangesQuery { key, before, limit, reveal, patient } = query;
     let query = HistoryQuery { key: written("key", &key)?, before, limit, reveal, patient };
     let permit = reader(&state, &caller, id, &query.key).await?;
-    Ok(Json(state.console.key_history(&permit, &query).await?))
+    Ok(Json(state.console.keys.key_history(&permit, &query).await?))
 }
 
 /// How two revisions of a key differ, line by line.
@@ -191,7 +191,7 @@ pub async fn get_key_diff(
     let TwoQuery { key, from, to, reveal } = query;
     let query = DiffQuery { key: written("key", &key)?, from, to, reveal };
     let permit = reader(&state, &caller, id, &query.key).await?;
-    Ok(Json(state.console.value_diff(&permit, &query).await?))
+    Ok(Json(state.console.keys.value_diff(&permit, &query).await?))
 }
 
 /// What each member says of a key, asked by itself: revision, size and digest, and whether they agree.
@@ -208,7 +208,7 @@ pub async fn get_key_on_every_member(
         return Err(Problem::field("key", "Give a key").into());
     }
     let permit = reader(&state, &caller, id, &key).await?;
-    Ok(Json(state.console.every_member(&permit).await?))
+    Ok(Json(state.console.keys.every_member(&permit).await?))
 }
 
 /// Which keys are watched.

@@ -201,9 +201,9 @@ async fn a_role_in_one_cluster_reaches_no_further() {
         keys.json(Method::POST, "/hosts", json!({"hosts": [{"target": "root@127.0.0.1:9", "name": "near"}]})).await;
     let host = host[0]["id"].as_str().expect("an id").to_owned();
     let wide = || CreateToken { destructive: true, ..CreateToken::new("wide", Role::Admin) };
-    assert!(keys.app.console.create_token_for(Some("viewer"), wide()).await.is_err());
+    assert!(keys.app.console.auth.create_token_for(Some("viewer"), wide()).await.is_err());
     assert_eq!(keys.set_role_here("viewer", json!("admin")).await, StatusCode::NO_CONTENT);
-    let wide = keys.app.console.create_token_for(Some("viewer"), wide()).await.expect("a token").1;
+    let wide = keys.app.console.auth.create_token_for(Some("viewer"), wide()).await.expect("a token").1;
     let wide = wide.expose_secret();
     let here = |path: &str| format!("/clusters/{}{path}", keys.cluster);
     let put = json!({"key": "/b", "seen": "0", "value": "2"});
@@ -275,8 +275,8 @@ async fn the_page_of_a_narrowed_user_offers_less_and_wrong_roles_are_told_at_the
     let fields: Vec<&str> =
         problem["fields"].as_array().expect("fields").iter().map(|f| f["field"].as_str().expect("text")).collect();
     assert_eq!(fields, ["roles.1.cluster", "roles.2.cluster"]);
-    let permit = keys.app.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    keys.app.console.set_role(&permit, &user, Role::Admin).await.expect("a role");
+    let permit = keys.app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    keys.app.console.auth.set_role(&permit, &user, Role::Admin).await.expect("a role");
     let login = keys.app.browser();
     assert_eq!(login.log_in("operator", PASSWORD).await.status(), StatusCode::OK);
     let session: Value = login.rpc("session", json!({})).await.json().await.expect("json");

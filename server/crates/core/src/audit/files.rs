@@ -2,8 +2,7 @@
 //! when it was begun (its own row included), as its reader may see them; a cell of a CSV file is never a formula.
 
 use crate::{
-    audit::AuditDraft,
-    console::Console,
+    audit::{Audit, AuditDraft},
     error::{CoreError, chain},
     permit::{Permit, act},
 };
@@ -61,7 +60,7 @@ impl FromStr for AuditFormat {
 /// The parts of a file in order. After an error the file is not whole.
 pub type AuditParts = ReceiverStream<io::Result<Vec<u8>>>;
 
-impl Console {
+impl Audit {
     /// Begins to write the rows that `filter` finds; the rest is written as it is taken.
     ///
     /// # Errors
@@ -75,11 +74,11 @@ impl Console {
         let words = filter.words();
         let what = if words.is_empty() { "all rows" } else { words.as_str() };
         self.record(AuditDraft::by(permit.actor(), "audit.export", format.extension()).detail(what)).await?;
-        let last = self.0.store.audit_head().await?.map_or(0, |(seq, _)| seq);
+        let last = self.store.audit_head().await?.map_or(0, |(seq, _)| seq);
         let (parts, taken) = mpsc::channel(AHEAD);
-        let (store, filter, veil) = (self.0.store.clone(), filter.clone(), super::veil(permit.actor()));
+        let (store, filter, redact) = (self.store.clone(), filter.clone(), super::redact(permit.actor()));
         tokio::spawn(async move {
-            if let Err(error) = write_parts(&store, &filter, veil.as_ref(), last, format, &parts).await {
+            if let Err(error) = write_parts(&store, &filter, redact.as_ref(), last, format, &parts).await {
                 tracing::warn!(error = chain(&error), "a file of the audit trail broke off");
                 // Whoever takes the file may be gone; nobody else needs to know.
                 let _ = parts.send(Err(io::Error::other("the audit trail could not be read on"))).await;
@@ -92,7 +91,7 @@ impl Console {
 async fn write_parts(
     store: &Store,
     filter: &AuditFilter,
-    veil: Option<&AuditVeil>,
+    redact: Option<&AuditVeil>,
     last: i64,
     format: AuditFormat,
     parts: &mpsc::Sender<io::Result<Vec<u8>>>,
@@ -102,7 +101,7 @@ async fn write_parts(
     let mut part =
         if format == AuditFormat::Csv { csv(&[HEADER.map(Cow::Borrowed)]).map_err(broken)? } else { Vec::new() };
     loop {
-        let rows = store.audit_after(filter, veil, (after, last), ROWS_A_PART).await?;
+        let rows = store.audit_after(filter, redact, (after, last), ROWS_A_PART).await?;
         part.extend(written(&rows, format).map_err(broken)?);
         let more = rows.len() == ROWS_A_PART as usize;
         after = rows.last().map_or(after, |row| row.seq);

@@ -2,20 +2,19 @@
 //! after a batch has arrived, never before. Nobody waits for it: rows are read after they were committed, and a place that does
 //! not answer is asked again and again, with longer and longer pauses, while pages say so.
 
-use super::{
-    sinks::{AuditSink, failure},
-    syslog, webhook,
-};
+use super::{syslog, webhook};
 use crate::{
-    console::Console,
+    audit::Audit,
+    config::audit_sinks::{AuditSink, failure},
     error::{CoreError, chain},
+    jobs::Jobs,
 };
 use quorate_domain::{
     Problem,
     audit::{AuditFilter, AuditShipping},
 };
 use quorate_store::AuditCursor;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// Rows of one batch.
 const BATCH: u32 = 200;
@@ -30,30 +29,25 @@ enum Sender {
     Webhook(reqwest::Client),
 }
 
-impl Console {
-    /// Sends rows on to each configured place, until the console stops.
-    pub(crate) async fn keep_audit_shipped(&self) {
-        let each = self.0.config.audit_sinks.iter().map(|sink| self.keep_shipped(sink));
-        futures::future::join_all(each).await;
-    }
-
-    async fn keep_shipped(&self, sink: &AuditSink) {
-        let sender = match sink {
-            AuditSink::Syslog { .. } => Ok(Sender::Syslog),
-            AuditSink::Webhook { authorities, .. } => webhook::client(authorities.as_deref()).map(Sender::Webhook),
-        };
-        let mut pause = PAUSE.0;
-        loop {
-            match self.ship(sink, &sender).await {
-                Ok(()) => pause = PAUSE.0,
-                Err(problem) => {
+impl Audit {
+    /// One job for each sink, so that a failing sink does not delay the others.
+    pub(crate) fn start_shipping_jobs(&self, jobs: &Jobs) {
+        for (index, sink) in self.config.audit_sinks.iter().enumerate() {
+            let sender = match sink {
+                AuditSink::Syslog { .. } => Ok(Sender::Syslog),
+                AuditSink::Webhook { authorities, .. } => webhook::client(authorities.as_deref()).map(Sender::Webhook),
+            };
+            let state = Arc::new((self.clone(), sink.clone(), sender));
+            jobs.every(&format!("audit_shipping_{index}"), LOOK, &state, |state| async move {
+                let (audit, sink, sender) = &*state;
+                let mut pause = PAUSE.0;
+                while let Err(problem) = audit.ship(sink, sender).await {
                     tracing::warn!(target = sink.target(), problem = problem.title, "audit rows wait to be sent");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(PAUSE.1);
-                    continue;
                 }
-            }
-            tokio::time::sleep(LOOK).await;
+                Ok(())
+            });
         }
     }
 
@@ -62,10 +56,10 @@ impl Console {
         let mut cursor = self.cursor_of(sink).await?;
         loop {
             let window = (cursor.shipped, i64::MAX);
-            let rows = self.0.store.audit_after(&AuditFilter::default(), None, window, BATCH).await;
+            let rows = self.store.audit_after(&AuditFilter::default(), None, window, BATCH).await;
             let rows = rows.map_err(|error| unreadable(&error.into()))?;
             let Some(last) = rows.last().map(|row| row.seq) else { return Ok(()) };
-            let now = self.0.clock.now();
+            let now = self.clock.now();
             let sent = match (sender, sink) {
                 (Err(problem), _) => Err(problem.clone()),
                 (Ok(Sender::Webhook(client)), AuditSink::Webhook { url, secret, .. }) => {
@@ -92,11 +86,11 @@ impl Console {
     }
 
     async fn cursor_of(&self, sink: &AuditSink) -> Result<AuditCursor, Problem> {
-        self.0.store.audit_cursor(&sink.id()).await.map_err(|error| unreadable(&error.into()))
+        self.store.audit_cursor(&sink.id()).await.map_err(|error| unreadable(&error.into()))
     }
 
     async fn set_cursor(&self, sink: &AuditSink, cursor: &AuditCursor) -> Result<(), CoreError> {
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         tx.set_audit_cursor(&sink.id(), cursor).await?;
         tx.commit().await?;
         Ok(())
@@ -105,8 +99,8 @@ impl Console {
     /// How sending goes, for pages.
     pub(super) async fn audit_shipping(&self, newest: i64) -> Result<Vec<AuditShipping>, CoreError> {
         let mut all = Vec::new();
-        for sink in &self.0.config.audit_sinks {
-            let AuditCursor { shipped, at, problem, failing_since } = self.0.store.audit_cursor(&sink.id()).await?;
+        for sink in &self.config.audit_sinks {
+            let AuditCursor { shipped, at, problem, failing_since } = self.store.audit_cursor(&sink.id()).await?;
             let waiting = (newest - shipped).max(0);
             all.push(AuditShipping { target: sink.target(), shipped, waiting, at, problem, failing_since });
         }

@@ -2,7 +2,7 @@
 //! the chain can be checked where it arrives. Syslog acknowledges nothing: a batch over TCP counts as arrived when the server
 //! has closed the connection in order after it was ended from here, which a server does that has read to the end.
 
-use super::sinks::{SyslogBy, SyslogServer, failure};
+use crate::config::audit_sinks::{SyslogBy, SyslogServer, failure};
 use quorate_domain::{
     Problem,
     audit::{AuditEvent, AuditOutcome},

@@ -5,11 +5,11 @@
 //! `Quorate-Signature: t=<seconds since 1970>,v1=<hex>`, where the hex digits are HMAC-SHA-256 with the secret over those seconds
 //! in decimal, a full stop, and the body.
 
-use super::{
-    files::ndjson,
-    sinks::{WebhookUrl, failure},
+use super::files::ndjson;
+use crate::{
+    config::audit_sinks::{WebhookUrl, failure},
+    error::innermost,
 };
-use crate::error::innermost;
 use hmac::{Hmac, Mac};
 use quorate_domain::{Problem, Timestamp, audit::AuditEvent};
 use reqwest::{Certificate, Client, redirect::Policy};

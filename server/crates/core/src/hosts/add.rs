@@ -4,8 +4,8 @@
 use super::{check_password, pasted, taken, way_in_words};
 use crate::{
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    hosts::Hosts,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -25,7 +25,7 @@ use std::collections::HashSet;
 /// How many hosts one request may add.
 const ADD_MAX: usize = 100;
 
-impl Console {
+impl Hosts {
     /// Registers hosts; all or none. `sudo_password` is kept for those that ask for one. Their keys are fetched in the
     /// background, and held against pasted known_hosts `lines` where there are some.
     ///
@@ -39,13 +39,13 @@ impl Console {
         lines: &KnownHostsLines,
     ) -> Result<Vec<HostSummary>, CoreError> {
         check_password(sudo_password.as_ref())?;
-        let now = self.0.clock.now();
+        let now = self.clock.now();
         let mut rows = self.new_rows(&hosts, now).await?;
         let pasted = self.read_lines(permit.actor(), lines, &rows).await?;
         for (i, row) in rows.iter().enumerate() {
             self.know_ssh_key(&format!("hosts.{i}.key"), row.key.as_ref()).await?;
         }
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         let mut known = tx.hosts().await?;
         for (i, row) in rows.iter_mut().enumerate() {
             jump::check(&known, row).map_err(|why| Problem::field(format!("hosts.{i}.jump"), why))?;
@@ -80,7 +80,7 @@ impl Console {
         if hosts.is_empty() || hosts.len() > ADD_MAX {
             return Err(Problem::field("hosts", format!("Give 1 to {ADD_MAX} hosts, one a line")).into());
         }
-        let known = self.0.store.hosts().await?;
+        let known = self.store.hosts().await?;
         let mut places: HashSet<(String, u16)> = known.iter().map(|h| (h.address.clone(), h.port)).collect();
         let mut names: HashSet<String> = known.iter().map(|h| h.name.to_ascii_lowercase()).collect();
         let (mut rows, mut errors) = (Vec::new(), Vec::new());

@@ -4,8 +4,8 @@
 use super::{history, judge::Shown, reach::untrusted};
 use crate::{
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    hosts::Hosts,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -16,7 +16,7 @@ use quorate_domain::{
 use quorate_remote::{Command, RemoteError, disk, facts, packages};
 use secrecy::SecretString;
 
-impl Console {
+impl Hosts {
     /// Logs in to a trusted host with a password, once, and puts the console's public key into the login's authorized_keys.
     /// The password is not kept.
     ///
@@ -30,13 +30,14 @@ impl Console {
     ) -> Result<KeyPlaced, CoreError> {
         let row = self.host_summary(id).await?;
         let target = self.target(id).await.map_err(|why| CoreError::conflict(format!("{}: {why}", row.name)))?;
-        let placed = self.runtime()?.pool.place_key(&target, password).await;
+        let placed = self.pool()?.place_key(&target, password).await;
         let (detail, outcome) = match &placed {
             Ok(KeyPlaced::Added) => (format!("added for {}", row.user), AuditOutcome::Ok),
             Ok(KeyPlaced::Present) => (format!("was there for {}", row.user), AuditOutcome::Ok),
             Err(error) => (error.to_string(), AuditOutcome::Failed),
         };
-        self.record(AuditDraft::by(permit.actor(), "host.place_key", &row.name).detail(&detail).outcome(outcome))
+        self.audit
+            .record(AuditDraft::by(permit.actor(), "host.place_key", &row.name).detail(&detail).outcome(outcome))
             .await?;
         let placed = placed.map_err(|error| match error {
             RemoteError::PasswordRefused { .. } | RemoteError::Invalid { .. } => {
@@ -50,15 +51,17 @@ impl Console {
 
     /// Looks at a host in the background: it was just trusted, or somebody met another key than the pinned one there.
     pub(crate) fn look_again(&self, id: &HostId) {
-        let (console, host) = (self.clone(), id.clone());
-        if !self.runtime().is_ok_and(|runtime| runtime.tasks.ask_for(id)) {
+        let (service, host) = (self.clone(), id.clone());
+        if !self.is_running() || !self.tasks.ask_for(id) {
             return;
         }
         tokio::spawn(async move {
-            let Ok(runtime) = console.runtime() else { return };
-            let _turn = runtime.tasks.turn().await;
+            if !service.is_running() {
+                return;
+            }
+            let _turn = service.tasks.turn().await;
             // What goes wrong is in the host's row; only a console that is going away has more to say.
-            if let Err(error) = console.look_and_note(&host).await {
+            if let Err(error) = service.look_and_note(&host).await {
                 tracing::info!(%host, error = crate::error::chain(&error), "a host was not looked at");
             }
         });
@@ -70,13 +73,13 @@ impl Console {
     /// `NotFound`, or `Unreachable` with the reason (which the host's row keeps too).
     pub async fn check_host(&self, permit: &Permit<act::CheckHosts>, id: &HostId) -> Result<HostSummary, CoreError> {
         let row = self.host_summary(id).await?;
-        self.record(AuditDraft::by(permit.actor(), "host.check", &row.name)).await?;
+        self.audit.record(AuditDraft::by(permit.actor(), "host.check", &row.name)).await?;
         let host = self.look_and_note(id).await?;
         self.shown_to(permit.actor(), host).await
     }
 
     pub(super) async fn look_and_note(&self, id: &HostId) -> Result<HostSummary, CoreError> {
-        let tasks = &self.runtime()?.tasks;
+        let tasks = &self.tasks;
         let guard = tasks.of(id);
         let _one_at_a_time = guard.lock().await;
         tasks.begin(id);
@@ -96,8 +99,8 @@ impl Console {
             }
             _ => None,
         };
-        let now = self.0.clock.now();
-        let mut tx = self.0.store.begin().await?;
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
         let before = history::row(&mut tx, id).await?;
         if (&before.address, before.port) != (&row.address, row.port) {
             // What was found is another machine's by now.
@@ -138,20 +141,20 @@ impl Console {
 
     async fn look_at(&self, id: &HostId) -> Result<HostFacts, LookError> {
         let target = self.target(id).await.map_err(LookError::because)?;
-        let pool = &self.runtime().map_err(|e| LookError::because(e.to_string()))?.pool;
+        let pool = self.pool().map_err(|e| LookError::because(e.to_string()))?;
         let host = pool.host(&target).await?;
         // The probe goes on without root; asking for root alone tells why it is not to be had. A host that is only the way
         // to others needs none.
         match host.run(Command::new(["true"]).root()).await {
             Err(error) if error.no_root() => {
-                let hosts = self.0.store.hosts().await.map_err(|error| LookError::because(error.to_string()))?;
+                let hosts = self.store.hosts().await.map_err(|error| LookError::because(error.to_string()))?;
                 if !hosts.iter().any(|other| other.jump.as_ref() == Some(id)) {
                     return Err(error.into());
                 }
             }
             asked => drop(asked?),
         }
-        let mut facts = facts::gather(&host, USUAL_DATA_DIR, &USUAL_PORTS, self.0.clock.now()).await?;
+        let mut facts = facts::gather(&host, USUAL_DATA_DIR, &USUAL_PORTS, self.clock.now()).await?;
         // A disk that takes no write (full, read-only) is no reason to lose everything else that the host said.
         facts.disk = match disk::measure(&host, USUAL_DATA_DIR).await {
             Ok(disk) => disk,

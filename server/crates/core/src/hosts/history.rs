@@ -3,8 +3,8 @@
 
 use super::way_in_words;
 use crate::{
-    console::Console,
     error::CoreError,
+    hosts::Hosts,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -17,7 +17,7 @@ use quorate_store::{NewHostEvent, Tx};
 /// The most events one request gets.
 const EVENTS_MAX: u32 = 200;
 
-impl Console {
+impl Hosts {
     /// What happened to a host, and the operations that worked on it: those before `before` (a [`HostEvent::mark`]; the newest without
     /// it), newest first.
     ///
@@ -33,7 +33,7 @@ impl Console {
         self.host_summary(id).await?;
         let before = before.map_or(Ok(HistoryMark::END), str::parse).map_err(|why| Problem::field("before", why))?;
         let seen = permit.actor().rights.seen();
-        Ok(self.0.store.host_history(id, before, limit.clamp(1, EVENTS_MAX), &seen).await?)
+        Ok(self.store.host_history(id, before, limit.clamp(1, EVENTS_MAX), &seen).await?)
     }
 }
 

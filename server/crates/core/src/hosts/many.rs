@@ -5,8 +5,8 @@ use super::history;
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    hosts::Hosts,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -16,7 +16,7 @@ use quorate_domain::{
     live::LiveMessage,
 };
 
-impl Console {
+impl Hosts {
     /// The hosts that a filter lets through, by name.
     ///
     /// # Errors
@@ -57,7 +57,7 @@ impl Console {
         actor: &Actor,
         wanted: &HostsWanted,
     ) -> Result<Vec<HostSummary>, CoreError> {
-        let all = self.without_hidden(actor, self.0.store.hosts().await?).await?;
+        let all = self.without_hidden(actor, self.store.hosts().await?).await?;
         let unknown = |id: &&HostId| all.iter().all(|host| host.id != **id);
         if let Some(id) = wanted.hosts.iter().flatten().find(unknown) {
             return Err(CoreError::not_found("host", id));
@@ -116,8 +116,8 @@ impl Console {
     }
 
     async fn relabel(&self, actor: &Actor, changes: Vec<(HostSummary, Vec<String>)>) -> Result<(), CoreError> {
-        let now = self.0.clock.now();
-        let mut tx = self.0.store.begin().await?;
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
         for (host, labels) in &changes {
             let before = history::row(&mut tx, &host.id).await?;
             tx.set_host_labels(&host.id, labels).await?;
@@ -127,7 +127,7 @@ impl Console {
         }
         tx.commit().await?;
         for (host, _) in changes {
-            self.tell(LiveMessage::HostChanged { host: host.id });
+            self.publish(LiveMessage::HostChanged { host: host.id });
         }
         Ok(())
     }

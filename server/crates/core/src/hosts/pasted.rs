@@ -8,8 +8,8 @@ use super::{
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    hosts::Hosts,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -51,7 +51,7 @@ fn wrong_lines(lines: Vec<(usize, String)>) -> CoreError {
     wrong(said.join(". "))
 }
 
-impl Console {
+impl Hosts {
     /// What `lines` say of `rows`; nothing where nothing was pasted.
     ///
     /// # Errors
@@ -111,10 +111,10 @@ impl Console {
         if lines.known_hosts.trim().is_empty() {
             return Err(wrong("Paste lines of a known_hosts file"));
         }
-        let rows = self.0.store.hosts().await?;
+        let rows = self.store.hosts().await?;
         let pasted = self.read_lines(permit.actor(), lines, &rows).await?;
-        let now = self.0.clock.now();
-        let mut tx = self.0.store.begin().await?;
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
         let host_cas = self.trust_authorities(&mut tx, permit, &pasted.authorities).await?;
         let mut taken = LinesTaken { host_cas, ..LinesTaken::default() };
         let (mut changed, mut trusted) = (Vec::new(), Vec::new());
@@ -160,7 +160,7 @@ impl Console {
 
     /// Asks all hosts that are not trusted for their keys: there is another authority.
     pub(crate) async fn ask_untrusted(&self) -> Result<(), CoreError> {
-        for host in self.0.store.hosts().await? {
+        for host in self.store.hosts().await? {
             if !matches!(host.trust, Trust::Trusted { .. }) {
                 self.fetch_in_background(host.id);
             }

@@ -1,7 +1,7 @@
 //! How a host is reached: its address, its pinned keys, its secrets unsealed, and the same of every host on the way.
 //! Invariant: a host whose key is not trusted, or has changed, is never handed out, nor is one that lies behind it.
 
-use crate::{console::Console, error::chain};
+use crate::{error::chain, hosts::Hosts};
 use quorate_domain::{
     HostId,
     host::{Elevation, HostSummary, Trust},
@@ -26,10 +26,10 @@ pub(super) fn untrusted(row: &HostSummary) -> Option<&'static str> {
     }
 }
 
-impl Console {
+impl Hosts {
     /// How to reach a host, if it and every host on the way to it may be reached.
     pub(crate) async fn target(&self, id: &HostId) -> Result<Target, String> {
-        let row = self.0.store.host(id).await.map_err(words)?;
+        let row = self.store.host(id).await.map_err(words)?;
         let row = row.ok_or_else(|| format!("the host {id} is not registered any more"))?;
         let pinned = self.pinned(&row).await?;
         Ok(Target { pinned, ..self.unpinned(row).await? })
@@ -42,7 +42,7 @@ impl Console {
         }
         match &row.trust {
             Trust::Trusted { ca: Some(ca), .. } => {
-                let ca = self.0.store.host_ca(ca).await.map_err(words)?;
+                let ca = self.store.host_ca(ca).await.map_err(words)?;
                 let ca = ca.ok_or("the authority that signed its host key is not trusted any more")?;
                 self.certified_by(&row.id, &ca).await
             }
@@ -53,7 +53,7 @@ impl Console {
 
     /// What a host has to show that `ca` vouches for: its certificate, and of no key that pasted lines revoke.
     pub(super) async fn certified_by(&self, host: &HostId, ca: &HostCaRow) -> Result<Vec<String>, String> {
-        let pasted = self.0.store.pasted_keys(host).await.map_err(words)?;
+        let pasted = self.store.pasted_keys(host).await.map_err(words)?;
         let mut pinned = vec![authority(&ca.key.line)];
         pinned.extend(pasted.revoked.iter().map(|key| revoked(&key.public_key)));
         Ok(pinned)
@@ -66,7 +66,7 @@ impl Console {
         while let Some(id) = next
             && hosts.len() <= jump::MOST
         {
-            let Some(on) = self.0.store.host(&id).await.map_err(words)? else { break };
+            let Some(on) = self.store.host(&id).await.map_err(words)? else { break };
             next = on.jump.clone();
             hosts.push(on);
         }
@@ -84,7 +84,7 @@ impl Console {
     /// A host by itself: no keys, no way.
     async fn endpoint(&self, row: &HostSummary) -> Result<Target, String> {
         let sudo_password = match row.elevation {
-            Elevation::SudoPassword => self.0.store.host_password(&row.id).await.map_err(words)?,
+            Elevation::SudoPassword => self.store.host_password(&row.id).await.map_err(words)?,
             _ => None,
         };
         Ok(Target {
@@ -104,7 +104,7 @@ impl Console {
     /// The connection to a host, if it may be reached; a host key that has changed is noted.
     pub(crate) async fn connected(&self, id: &HostId) -> Result<Arc<Host>, String> {
         let target = self.target(id).await?;
-        self.runtime().map_err(words)?.pool.host(&target).await.map_err(|error| {
+        self.pool().map_err(words)?.host(&target).await.map_err(|error| {
             if error.key_changed() {
                 self.look_again(id);
             }

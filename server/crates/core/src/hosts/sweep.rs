@@ -5,8 +5,8 @@
 use super::HostTasks;
 use crate::{
     audit::AuditDraft,
-    console::Console,
     error::{CoreError, chain},
+    hosts::Hosts,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -80,7 +80,7 @@ impl Sweep {
     }
 }
 
-impl Console {
+impl Hosts {
     /// Begins to look at the hosts that are meant, or has the look that goes on take them in. Answers how far it is; the rest is told
     /// as it comes.
     ///
@@ -96,9 +96,9 @@ impl Console {
         if let Some(filter) = wanted.filter.as_deref().map(str::trim).filter(|filter| !filter.is_empty()) {
             said = format!("{said}: {filter}");
         }
-        self.record(AuditDraft::by(permit.actor(), "host.check_many", "").detail(&said)).await?;
-        let sweep = self.runtime()?.tasks.sweep().add(hosts.into_iter().map(|host| host.id));
-        self.tell(LiveMessage::HostSweep { sweep });
+        self.audit.record(AuditDraft::by(permit.actor(), "host.check_many", "").detail(&said)).await?;
+        let sweep = self.tasks.sweep().add(hosts.into_iter().map(|host| host.id));
+        self.publish(LiveMessage::HostSweep { sweep });
         self.ask_next();
         Ok(sweep)
     }
@@ -108,7 +108,7 @@ impl Console {
     /// # Errors
     /// The console is not running.
     pub fn host_sweep(&self, _permit: &Permit<act::ViewHosts>) -> Result<HostSweep, CoreError> {
-        Ok(self.runtime()?.tasks.sweep().told)
+        Ok(self.tasks.sweep().told)
     }
 
     /// Ends the look at many hosts: no other host is asked. Those that are being asked are looked at to their end, which their rows
@@ -117,43 +117,47 @@ impl Console {
     /// # Errors
     /// The storage failed.
     pub async fn cancel_host_sweep(&self, permit: &Permit<act::CheckHosts>) -> Result<HostSweep, CoreError> {
-        let tasks = &self.runtime()?.tasks;
+        let tasks = &self.tasks;
         let Some(sweep) = tasks.sweep().cancel() else { return Ok(tasks.sweep().told) };
-        self.tell(LiveMessage::HostSweep { sweep });
+        self.publish(LiveMessage::HostSweep { sweep });
         let said = format!("after {} of {}", sweep.done, sweep.of);
-        self.record(AuditDraft::by(permit.actor(), "host.cancel_check", "").detail(&said)).await?;
+        self.audit.record(AuditDraft::by(permit.actor(), "host.cancel_check", "").detail(&said)).await?;
         Ok(sweep)
     }
 
     /// Asks as many of the hosts that wait as may be asked at once.
     fn ask_next(&self) {
-        let Ok(runtime) = self.runtime() else { return };
-        while let Some((run, host)) = runtime.tasks.next_in_sweep() {
-            let console = self.clone();
+        if !self.is_running() {
+            return;
+        }
+        while let Some((run, host)) = self.tasks.next_in_sweep() {
+            let service = self.clone();
             tokio::spawn(async move {
-                let looked = console.look_in_turn(&host).await;
+                let looked = service.look_in_turn(&host).await;
                 if let Err(error) = &looked {
                     tracing::info!(%host, error = chain(error), "a host was not looked at");
                 }
-                console.looked(run, &host, looked.is_err());
+                service.looked(run, &host, looked.is_err());
             });
         }
     }
 
     fn looked(&self, run: u64, host: &HostId, failed: bool) {
-        let Ok(runtime) = self.runtime() else { return };
-        let sweep = runtime.tasks.sweep().looked(run, host, failed);
+        if !self.is_running() {
+            return;
+        }
+        let sweep = self.tasks.sweep().looked(run, host, failed);
         if let Some(sweep) = sweep {
-            self.tell(LiveMessage::HostSweep { sweep });
+            self.publish(LiveMessage::HostSweep { sweep });
             self.ask_next();
         }
     }
 
     /// Looks at a host when its turn comes.
     async fn look_in_turn(&self, id: &HostId) -> Result<(), CoreError> {
-        let _turn = self.runtime()?.tasks.turn().await;
+        let _turn = self.tasks.turn().await;
         // One that was forgotten meanwhile is nobody's trouble.
-        if self.0.store.host(id).await?.is_none() {
+        if self.store.host(id).await?.is_none() {
             return Ok(());
         }
         self.look_and_note(id).await.map(|_| ())

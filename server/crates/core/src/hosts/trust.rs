@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    hosts::Hosts,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -32,13 +32,15 @@ pub(super) struct Asked {
     pub failed: Option<String>,
 }
 
-impl Console {
+impl Hosts {
     pub(super) fn fetch_in_background(&self, id: HostId) {
-        let console = self.clone();
+        let service = self.clone();
         tokio::spawn(async move {
-            let Ok(runtime) = console.runtime() else { return };
-            let _turn = runtime.tasks.turn().await;
-            if let Err(error) = console.fetch_keys(&id).await {
+            if !service.is_running() {
+                return;
+            }
+            let _turn = service.tasks.turn().await;
+            if let Err(error) = service.fetch_keys(&id).await {
                 tracing::warn!(host = %id, error = crate::error::chain(&error), "host keys were not fetched");
             }
         });
@@ -46,7 +48,7 @@ impl Console {
 
     /// Asks the hosts for their keys that an ended console had just been told of.
     pub(crate) async fn ask_new_hosts(&self) -> Result<(), CoreError> {
-        for host in self.0.store.hosts().await? {
+        for host in self.store.hosts().await? {
             if matches!((&host.trust, &host.contact), (Trust::Waiting { .. }, Contact::Never)) {
                 self.fetch_in_background(host.id);
             }
@@ -64,7 +66,7 @@ impl Console {
         id: &HostId,
     ) -> Result<HostSummary, CoreError> {
         let row = self.host_summary(id).await?;
-        self.record(AuditDraft::by(permit.actor(), "host.fetch_keys", &row.name)).await?;
+        self.audit.record(AuditDraft::by(permit.actor(), "host.fetch_keys", &row.name)).await?;
         let Asked { host, failed, .. } = self.fetch_keys(id).await?;
         match failed {
             Some(reason) => Err(Problem::new(ProblemKind::Unreachable, reason).into()),
@@ -85,8 +87,8 @@ impl Console {
     pub(super) async fn ask_keys(&self, id: &HostId) -> Result<Asked, CoreError> {
         let row = self.host_summary(id).await?;
         let shown = self.shown(&row).await;
-        let now = self.0.clock.now();
-        let mut tx = self.0.store.begin().await?;
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
         let before = history::row(&mut tx, id).await?;
         let place = |host: &HostSummary| (host.address.clone(), host.port, host.jump.clone());
         if place(&before) != place(&row) {
@@ -156,7 +158,7 @@ impl Console {
 
     /// The keys that a host offers and what its certificate is worth, asked for the way that leads there.
     async fn shown(&self, row: &HostSummary) -> Result<Shown, String> {
-        let pool = &self.runtime().map_err(|error| error.to_string())?.pool;
+        let pool = self.pool().map_err(|error| error.to_string())?;
         let target = self.unpinned(row.clone()).await.map_err(|why| format!("{}: {why}", row.name))?;
         let keys = pool.scan(&target, SCAN_DEADLINE).await.map_err(|error| error.beside(&row.address))?;
         Ok(Shown { keys, certificate: self.certificate(row).await })
@@ -172,7 +174,7 @@ impl Console {
 
     async fn try_authorities(&self, row: &HostSummary) -> Result<Certificate, String> {
         let words = |error: &dyn std::error::Error| crate::error::chain(error);
-        let cas = self.0.store.host_cas().await.map_err(|error| words(&error))?;
+        let cas = self.store.host_cas().await.map_err(|error| words(&error))?;
         if cas.is_empty() {
             return Ok(Certificate::None);
         }
@@ -186,7 +188,7 @@ impl Console {
         if row.port != 22 {
             naming.extend(known.naming(&row.address, row.port).await.map_err(|error| words(&error))?);
         }
-        let (mut bad, pool) = (None, &self.runtime().map_err(|error| words(&error))?.pool);
+        let (mut bad, pool) = (None, self.pool().map_err(|error| words(&error))?);
         for ca in naming.iter().filter_map(|line| cas.get(line.number - 1)) {
             let pinned = self.certified_by(&row.id, ca).await?;
             let target = Target { pinned, ..self.unpinned(row.clone()).await? };
@@ -211,8 +213,8 @@ impl Console {
         id: &HostId,
         fingerprints: Vec<String>,
     ) -> Result<HostSummary, CoreError> {
-        let now = self.0.clock.now();
-        let mut tx = self.0.store.begin().await?;
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
         let row = history::row(&mut tx, id).await?;
         let offered = match &row.trust {
             Trust::Waiting { offered } | Trust::Changed { offered, .. } => offered,
@@ -243,13 +245,13 @@ impl Console {
     /// Lets go of connections that were held against another pin, and asks for the keys of the hosts that are reached through `id` and
     /// could not be asked before.
     pub(super) async fn enter_anew(&self, id: &HostId) -> Result<(), CoreError> {
-        self.runtime()?.pool.forget(id).await;
+        self.pool()?.forget(id).await;
         self.fetch_behind(id).await
     }
 
     /// Lets go of a host whose trust was taken away, and asks it for its keys: something else may speak for it.
     pub(crate) async fn no_longer_trusted(&self, id: HostId) -> Result<(), CoreError> {
-        self.runtime()?.pool.forget(&id).await;
+        self.pool()?.forget(&id).await;
         self.told(&id).await?;
         self.fetch_in_background(id);
         Ok(())
@@ -257,7 +259,7 @@ impl Console {
 
     /// Asks for the keys of the hosts that are reached through `id` and could not be asked before.
     pub(super) async fn fetch_behind(&self, id: &HostId) -> Result<(), CoreError> {
-        for host in self.0.store.hosts().await? {
+        for host in self.store.hosts().await? {
             let waits = matches!(&host.trust, Trust::Waiting { offered } if offered.is_empty());
             if waits && host.jump.as_ref() == Some(id) {
                 self.fetch_in_background(host.id);

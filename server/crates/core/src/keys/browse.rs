@@ -4,8 +4,9 @@
 
 use super::{client::KeyClient, unhurried};
 use crate::{
-    console::Console,
     error::{CoreError, chain},
+    jobs::Jobs,
+    keys::Keys,
     permit::{Permit, act},
 };
 use async_trait::async_trait;
@@ -32,7 +33,15 @@ const OWN_CHANGE: Duration = Duration::from_millis(500);
 /// How often it is looked for indexes that nobody looks at.
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
 
-impl Console {
+impl Keys {
+    pub(crate) fn start_idle_index_job(&self, jobs: &Jobs) {
+        jobs.every("idle_index", SWEEP_EVERY, self, |service| async move {
+            service.parts.indexes.sweep(Instant::now());
+            service.sweep_opened();
+            Ok(())
+        });
+    }
+
     /// A page of keys and folders of the permit's cluster.
     ///
     /// # Errors
@@ -79,7 +88,7 @@ impl Console {
 
     /// Lets the index of a cluster, if there is one, come to `revision`, so that whoever wrote sees it in the next page.
     pub(crate) async fn await_index(&self, cluster: &ClusterId, revision: Wide) {
-        let keeper = self.runtime().ok().and_then(|runtime| runtime.keys.indexes.peek(cluster));
+        let keeper = self.parts.indexes.peek(cluster);
         if let Some(keeper) = keeper {
             keeper.reached(revision.0, OWN_CHANGE).await;
         }
@@ -96,7 +105,7 @@ impl Console {
     /// Looks for keys of the permit's cluster: in the index, for 150 ms at most; without one in etcd's list of keys.
     ///
     /// # Errors
-    /// `Invalid` at `pattern`, or at `in_values`, which takes another permit; as [`Console::keys_page`].
+    /// `Invalid` at `pattern`, or at `in_values`, which takes another permit; as [`Keys::keys_page`].
     pub async fn search_keys(
         &self,
         permit: &Permit<act::ViewKeys>,
@@ -160,7 +169,7 @@ impl Console {
     /// Finds how large the values below `prefix` are, 16 MiB of them a call, and notes it in the index. `hits` is empty.
     ///
     /// # Errors
-    /// As [`Console::keys_page`].
+    /// As [`Keys::keys_page`].
     pub async fn scan_key_sizes(
         &self,
         permit: &Permit<act::ViewKeys>,
@@ -178,7 +187,7 @@ impl Console {
         let of = self.keys_below(cluster, &keeper, (&visible, prefix), after.is_none()).await?;
         let looked = Wide(sizes.len() as u64);
         let read = Wide(sizes.iter().map(|(key, _, size)| key.0.len() as u64 + size).sum());
-        let (to, at) = (keeper.clone(), self.0.clock.now());
+        let (to, at) = (keeper.clone(), self.clock.now());
         let set = move || {
             to.set_sizes(&sizes, at);
             to.state()
@@ -193,38 +202,21 @@ impl Console {
 
     /// The index of a cluster, begun where there is none. Counts as looking.
     pub(super) fn key_index_of(&self, cluster: &ClusterId) -> Result<Arc<Keeper>, CoreError> {
-        let runtime = self.runtime()?;
         // Nothing is listed of what is not open yet.
-        runtime
-            .throwaways
-            .opened
-            .client(cluster)
-            .map_or_else(|| self.view_of(cluster).map(drop), |open| open.map(drop))?;
-        let parts = &runtime.keys;
+        self.opened.client(cluster).map_or_else(|| self.clusters.view_of(cluster).map(drop), |open| open.map(drop))?;
+        let parts = &self.parts;
         let begin = || {
-            let members = KeyMembers { console: self.clone(), cluster: cluster.clone() };
-            Keeper::start(Arc::new(members), parts.budget.clone())
+            let members = KeyMembers { service: self.clone(), cluster: cluster.clone() };
+            Keeper::start(Arc::new(members), self.budget.clone())
         };
         let kept = parts.indexes.look(cluster, Instant::now(), begin);
         kept.ok_or_else(|| Problem::new(ProblemKind::Unavailable, "The console is stopping").into())
-    }
-
-    /// Drops indexes and closes snapshots that nobody looks at, for as long as the console runs.
-    pub(crate) async fn keep_key_indexes(&self) {
-        let mut tick = tokio::time::interval(SWEEP_EVERY);
-        loop {
-            tick.tick().await;
-            if let Ok(runtime) = self.runtime() {
-                runtime.keys.indexes.sweep(Instant::now());
-                self.sweep_opened();
-            }
-        }
     }
 }
 
 /// Whom an index asks.
 struct KeyMembers {
-    console: Console,
+    service: Keys,
     cluster: ClusterId,
 }
 
@@ -236,16 +228,16 @@ impl Members for KeyMembers {
             CoreError::Problem(problem) => format!("{}: {}", problem.title, problem.detail),
             error => chain(&error),
         };
-        let client: KeyClient = self.console.key_client(&self.cluster).await.map_err(words)?;
+        let client: KeyClient = self.service.key_client(&self.cluster).await.map_err(words)?;
         Ok(client.member().clone())
     }
 
     fn now(&self) -> Timestamp {
-        self.console.now()
+        self.service.now()
     }
 
     async fn noted(&self) -> Vec<(Timestamp, Wide)> {
-        self.console.noted_revisions(&self.cluster).await
+        self.service.noted_revisions(&self.cluster).await
     }
 }
 

@@ -4,8 +4,9 @@
 
 use super::edit::read::Unread;
 use crate::{
-    console::Console,
+    context::OpenedSnapshots,
     error::CoreError,
+    keys::Keys,
     live::{Endpoints, MemberAddress},
 };
 use quorate_domain::{
@@ -118,21 +119,12 @@ fn candidates(view: &ClusterView, avoid: Option<MemberId>) -> Vec<&MemberView> {
     voters
 }
 
-impl Console {
-    /// The newest view of a cluster.
-    pub(crate) fn view_of(&self, cluster: &ClusterId) -> Result<Arc<ClusterView>, CoreError> {
-        self.runtime()?.live.view(cluster).ok_or_else(|| CoreError::not_found("cluster", cluster))
-    }
-
-    pub(crate) async fn record_of(&self, cluster: &ClusterId) -> Result<ClusterRecord, CoreError> {
-        self.0.store.cluster(cluster).await?.ok_or_else(|| CoreError::not_found("cluster", cluster))
-    }
-
+impl Keys {
     /// What keys come from is called: a cluster, or an opened snapshot.
     pub(super) async fn keys_of(&self, cluster: &ClusterId) -> Result<String, CoreError> {
-        match self.opened_source(cluster) {
+        match self.opened.source(cluster) {
             Some((name, _)) => Ok(name),
-            None => Ok(self.record_of(cluster).await?.name),
+            None => Ok(self.clusters.record_of(cluster).await?.name),
         }
     }
 
@@ -141,16 +133,16 @@ impl Console {
     /// # Errors
     /// `NotFound`; `Unreachable` when no voter answers.
     pub(crate) async fn key_client(&self, cluster: &ClusterId) -> Result<KeyClient, CoreError> {
-        if let Some(client) = self.runtime()?.throwaways.opened.client(cluster) {
+        if let Some(client) = self.opened.client(cluster) {
             return client;
         }
-        let view = self.view_of(cluster)?;
-        let clients = &self.runtime()?.keys.clients;
+        let view = self.clusters.view_of(cluster)?;
+        let clients = &self.parts.clients;
         let (chosen, avoid) = clients.chosen(&view);
         if let Some(client) = chosen {
             return Ok(client);
         }
-        let record = self.record_of(cluster).await?;
+        let record = self.clusters.record_of(cluster).await?;
         let mut problems = Vec::new();
         for member in candidates(&view, avoid).into_iter().take(TRIES) {
             let problem = match self.key_line(&record, member).await {
@@ -176,16 +168,18 @@ impl Console {
 
     /// The client of one member, dialled once.
     pub(super) async fn key_line(&self, record: &ClusterRecord, member: &MemberView) -> Result<KeyClient, String> {
-        let clients = &self.runtime().map_err(|error| error.to_string())?.keys.clients;
+        let clients = &self.parts.clients;
         if let Some(client) = clients.usable(&record.id, member) {
             return Ok(client);
         }
         let (name, host, client_urls) = (member.name.clone(), member.host.clone(), member.client_urls.clone());
         let url = client_urls.first().cloned().ok_or("it has not started yet, so it has no client URL")?;
-        let (console, known) = (self.clone(), record.clone());
+        let (service, known) = (self.clone(), record.clone());
         // Whoever asks may give up: the way is opened all the same, and is there the next time.
         let opening =
-            tokio::spawn(async move { console.endpoint(&known, &MemberAddress { name, host, client_urls }).await });
+            tokio::spawn(
+                async move { service.clusters.endpoint(&known, &MemberAddress { name, host, client_urls }).await },
+            );
         let endpoint = opening.await.map_err(|e| format!("the way to it broke: {e}"))??;
         let client = MemberClient::connect(&endpoint).map_err(|e| e.to_string())?;
         let client = KeyClient::of(client);
@@ -210,7 +204,7 @@ impl Console {
     ) -> Result<T, Unread> {
         let mut tries = 1;
         loop {
-            let client = self.key_client(cluster).await.map_err(Unread::Console)?;
+            let client = self.key_client(cluster).await.map_err(Unread::Keys)?;
             match ask.clone()(client.member().clone()).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {

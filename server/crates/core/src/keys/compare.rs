@@ -9,8 +9,8 @@ use super::{
     values::{masked_problem, missing},
 };
 use crate::{
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -34,7 +34,7 @@ const SLICE: Duration = Duration::from_secs(3);
 
 /// One side of a comparison.
 struct Side<'a> {
-    console: &'a Console,
+    service: &'a Keys,
     cluster: &'a ClusterId,
     prefix: &'a Key,
     visible: Visible,
@@ -49,7 +49,7 @@ impl Side<'_> {
         while self.pairs.is_empty() && !self.reader.is_done() {
             let reader = &self.reader;
             let reply =
-                self.console.ask_for_keys(self.cluster, async |client| reader.ask(&client, ANSWER).await).await?;
+                self.service.ask_for_keys(self.cluster, async |client| reader.ask(&client, ANSWER).await).await?;
             self.reader.took(&reply);
             self.read += reply.pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum::<usize>();
             self.pairs.extend(reply.pairs);
@@ -68,7 +68,7 @@ impl Side<'_> {
     }
 }
 
-impl Console {
+impl Keys {
     /// Compares what lies below the permits' prefixes, a slice of it a call.
     ///
     /// # Errors
@@ -156,7 +156,7 @@ impl Console {
         let from = query.after.as_ref().map(|after| [prefix.as_bytes(), after.next().as_bytes()].concat());
         let ranges = visible.below_from(prefix.as_bytes(), &from.unwrap_or_default());
         let reader = Reader::new(ranges, revision.map(|revision| revision.0), false);
-        Ok(Side { console: self, cluster, prefix, visible, reader, pairs: VecDeque::new(), read: 0 })
+        Ok(Side { service: self, cluster, prefix, visible, reader, pairs: VecDeque::new(), read: 0 })
     }
 }
 

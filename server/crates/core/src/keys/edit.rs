@@ -7,9 +7,8 @@ pub(super) mod send;
 
 use crate::{
     actor::Actor,
-    console::Console,
     error::CoreError,
-    keys::{rules::may, unhurried},
+    keys::{Keys, rules::may, unhurried},
     permit::{Act, Permit, act},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -34,7 +33,7 @@ pub enum MovePermit {
     Rename(Permit<act::DeleteKeys>),
 }
 
-impl Console {
+impl Keys {
     /// Writes the permit's key, if it is still as its author saw it. Cancelling leaves the change to go on by itself.
     ///
     /// # Errors
@@ -153,7 +152,7 @@ impl Console {
             Seen::No(answer) => return Ok(*answer),
         };
         self.check_free(cluster, name).await?;
-        let edit = move_of(actor, cluster, pair, name, r#move.keep, self.key_in_audit(cluster, name).await?);
+        let edit = move_of(actor, cluster, pair, name, r#move.keep, self.audit.key_in_audit(cluster, name).await?);
         let answer = self.send_edit(edit).await?;
         if answer.outcome == EditOutcome::Lost {
             self.check_free(cluster, name).await?;
@@ -165,8 +164,8 @@ impl Console {
     async fn check_carried(&self, actor: &Actor, cluster: &ClusterId, key: &Key, name: &Key) -> Result<(), CoreError> {
         if !may(actor, Action::ReadValues, cluster, key.as_bytes()) {
             let why = "A rename carries the value along: it takes the right to read it";
-            let object = self.key_object(cluster, key).await?;
-            self.record_denial(actor, "key.move", &object, why).await;
+            let object = self.audit.key_object(cluster, key).await?;
+            self.audit.record_denial(actor, "key.move", &object, why).await;
             return Err(Problem::new(ProblemKind::Forbidden, why).into());
         }
         let settings = self.key_settings_of(cluster).await?;

@@ -4,8 +4,8 @@
 use super::{browse::outside, client::key_problem};
 use crate::{
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{Action, ClusterId, Problem, Scope, keys::Key, wide::Wide, words};
@@ -50,7 +50,7 @@ pub struct Export {
     pub parts: ReceiverStream<io::Result<Vec<u8>>>,
 }
 
-impl Console {
+impl Keys {
     /// Begins to write the keys below the permit's prefix into a file; the rest is written as it is taken.
     ///
     /// # Errors
@@ -81,16 +81,16 @@ impl Console {
         let keys = self.count(cluster, &ranges, revision).await?;
         let everything = self.count(cluster, &readable.below(prefix), revision).await?;
         let header = self.header(cluster, query.format, revision).await?;
-        let draft = AuditDraft::by(permit.actor(), "key.export", &self.key_object(cluster, &query.prefix).await?);
+        let draft = AuditDraft::by(permit.actor(), "key.export", &self.audit.key_object(cluster, &query.prefix).await?);
         let with = if query.reveal && chosen != &open { ", with masked values" } else { "" };
         let counted = words::counted(keys, "key");
         let detail = format!("{counted} at revision {revision}, {}{with}", query.format.as_str());
-        self.record(draft.detail(&detail)).await?;
+        self.audit.record(draft.detail(&detail)).await?;
         let (parts, taken) = mpsc::channel(AHEAD);
-        let (console, from, format) = (self.clone(), cluster.clone(), query.format);
-        let stop = self.runtime()?.stop.clone();
+        let (service, from, format) = (self.clone(), cluster.clone(), query.format);
+        let stop = self.stop.clone();
         tokio::spawn(stop.run_until_cancelled_owned(async move {
-            if let Err(error) = console.write_parts(&from, format, header, (reader, first), &parts).await {
+            if let Err(error) = service.write_parts(&from, format, header, (reader, first), &parts).await {
                 // Whoever takes the file may be gone; nobody else needs to know.
                 let _ = parts.send(Err(error)).await;
             }

@@ -5,8 +5,8 @@
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use futures::{Stream, StreamExt};
@@ -42,7 +42,7 @@ const BEGUN_MILLIS: i64 = 60 * 60 * 1000;
 const AHEAD: usize = 4;
 const NAME_MAX: usize = 120;
 
-impl Console {
+impl Keys {
     /// Keeps a file of keys for the permit's cluster. `format` none: it is told by its beginning.
     ///
     /// # Errors
@@ -56,7 +56,7 @@ impl Console {
         body: impl Stream<Item = Result<B, E>> + Unpin,
     ) -> Result<KeyFile, CoreError> {
         let cluster = permit.cluster()?;
-        let object = self.record_of(cluster).await?.name;
+        let object = self.clusters.record_of(cluster).await?.name;
         let name = name.chars().filter(|c| !c.is_control()).take(NAME_MAX).collect();
         let file = self.new_key_file(permit.actor(), cluster, name, UPLOADED.into());
         self.begin_key_file(&file).await?;
@@ -78,7 +78,7 @@ impl Console {
 
     /// A file that is about to be written.
     pub(super) fn new_key_file(&self, actor: &Actor, cluster: &ClusterId, name: String, why: String) -> KeyFile {
-        let at = self.0.clock.now();
+        let at = self.clock.now();
         KeyFile {
             id: KeyFileId::from_random(self.random()),
             cluster: cluster.clone(),
@@ -137,7 +137,7 @@ impl Console {
                 }
             }
             // There is no room for so much, which is said at the end.
-            if writer.bytes() > self.0.config.key_files_bytes {
+            if writer.bytes() > self.config.key_files_bytes {
                 break;
             }
         }
@@ -149,7 +149,7 @@ impl Console {
 
     /// Begins a file. Without an end it goes after an hour.
     async fn begin_key_file(&self, file: &KeyFile) -> Result<(), CoreError> {
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         // What cannot be kept need not be sent.
         self.make_room(&mut tx, &file.cluster, "", 0).await?;
         tx.begin_key_file(file).await?;
@@ -166,20 +166,20 @@ impl Console {
     ) -> Result<KeyFile, CoreError> {
         let Taken { bytes, keys, prefix } = taken;
         (file.bytes, file.keys, file.until) = (Wide(bytes), Wide(keys), file.at.plus_millis(KEPT_MILLIS));
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         if let Err(full) = self.make_room(&mut tx, &file.cluster, "", bytes).await {
             tx.rollback().await?;
             return self.forget_key_file(&file.id, full).await;
         }
         tx.end_key_file(&file.id, parts, (bytes, keys), &prefix, file.until).await?;
-        row.write(&mut tx, self.0.clock.now()).await?;
+        row.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(file)
     }
 
     /// Nothing stays of a file that cannot be kept.
     pub(super) async fn forget_key_file(&self, id: &KeyFileId, why: CoreError) -> Result<KeyFile, CoreError> {
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         tx.delete_key_file(id).await?;
         tx.commit().await?;
         Err(why)
@@ -188,7 +188,7 @@ impl Console {
     async fn keep_parts(&self, id: &KeyFileId, mut parts: mpsc::Receiver<String>) -> Result<u32, CoreError> {
         let mut number = 0;
         while let Some(part) = parts.recv().await {
-            let mut tx = self.0.store.begin().await?;
+            let mut tx = self.store.begin().await?;
             tx.insert_key_file_part(id, number, &SecretString::from(part)).await?;
             tx.commit().await?;
             number += 1;

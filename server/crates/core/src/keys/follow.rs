@@ -7,8 +7,8 @@ use super::{
     history::change,
 };
 use crate::{
-    console::Console,
     error::CoreError,
+    keys::Keys,
     live::LiveSubscription,
     permit::{Permit, act},
 };
@@ -38,7 +38,7 @@ const RECHECK: Duration = Duration::from_secs(10);
 /// Messages that wait for a slow tab.
 const WAITING: usize = 4;
 
-impl Console {
+impl Keys {
     /// Tells the tab of `stream` what happens below the permit's prefix from now on, in place of what it read along with
     /// before. A cluster that does not answer is told in the news and asked again.
     ///
@@ -52,12 +52,12 @@ impl Console {
         let Scope::Keys(cluster, prefix) = permit.scope().clone() else {
             return Err(CoreError::internal("a permit for keys was asked for something else"));
         };
-        if self.0.store.cluster(&cluster).await?.is_none() {
+        if self.store.cluster(&cluster).await?.is_none() {
             return Err(CoreError::not_found("cluster", &cluster));
         }
         let (news, heard) = mpsc::channel(WAITING);
         let follower = Follower {
-            console: self.clone(),
+            service: self.clone(),
             permit: permit.clone(),
             batch: Batch::new(Key(prefix)),
             cluster,
@@ -71,7 +71,7 @@ impl Console {
 }
 
 struct Follower {
-    console: Console,
+    service: Keys,
     permit: Permit<act::ReadValues>,
     cluster: ClusterId,
     news: mpsc::Sender<LiveMessage>,
@@ -149,12 +149,12 @@ impl Follower {
         if self.place.next == 0 {
             // Only with a first revision known is there none that a break could hide.
             let one = Range::of(if from.is_empty() { vec![0] } else { from.clone() });
-            let now = self.console.read_range(&self.cluster, &Range { keys_only: true, ..one }).await;
+            let now = self.service.read_range(&self.cluster, &Range { keys_only: true, ..one }).await;
             let now = now.map_err(|unread| broken(unread.into()))?.revision;
             self.place.next = now + 1;
             self.batch.reached(now);
         }
-        let client = self.console.key_client(&self.cluster).await.map_err(broken)?;
+        let client = self.service.key_client(&self.cluster).await.map_err(broken)?;
         let end = RangeEnd::of_prefix(&from);
         let range = WatchRange { from, end, start: self.place.next, before: true };
         match client.member().watch(&range, ANSWER).await {
@@ -188,12 +188,12 @@ impl Follower {
     /// Asks again what the tab may read.
     async fn sight(&self) -> Result<Sight, End> {
         let actor = self.permit.actor();
-        if self.console.permit::<act::ReadValues>(actor, self.permit.scope().clone()).await.is_err() {
+        if self.service.auth.permit::<act::ReadValues>(actor, self.permit.scope().clone()).await.is_err() {
             return Err(End::Over);
         }
         let broken = |error: CoreError| End::Broken(Problem::from(error).title);
-        let visible = self.console.visible(actor, &self.cluster, Action::ReadValues).await.map_err(broken)?;
-        let settings = self.console.key_settings_of(&self.cluster).await.map_err(broken)?;
+        let visible = self.service.visible(actor, &self.cluster, Action::ReadValues).await.map_err(broken)?;
+        let settings = self.service.key_settings_of(&self.cluster).await.map_err(broken)?;
         Ok(Sight { visible, settings, until: Instant::now() + RECHECK })
     }
 

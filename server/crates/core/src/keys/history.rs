@@ -7,8 +7,8 @@ use super::edit::{
     read::{ANSWER, Unread, meta_of, narrow, wide},
 };
 use crate::{
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -74,7 +74,7 @@ impl Found {
     }
 }
 
-impl Console {
+impl Keys {
     /// A part of the history of the permit's key, newest first. Values of masked keys are shown only when asked for, which is noted.
     ///
     /// # Errors
@@ -90,7 +90,7 @@ impl Console {
         let (now, current) = self.read_key(cluster, key.as_bytes(), 0).await?;
         let compacted = self.compacted(cluster, key).await?;
         let before = query.before.map_or(i64::MAX, narrow);
-        let within = if query.patient { PATIENCE } else { self.0.config.key_history_wait };
+        let within = if query.patient { PATIENCE } else { self.config.key_history_wait };
         let mut found = Vec::new();
         let mut bound = current.saturating_add(1).min(before);
         if bound > current

@@ -5,8 +5,8 @@
 use super::rules::may;
 use crate::{
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -60,13 +60,13 @@ impl Shown {
     }
 }
 
-impl Console {
+impl Keys {
     /// The files that are kept for the permit's cluster, newest first.
     ///
     /// # Errors
     /// The storage failed.
     pub async fn key_files(&self, permit: &Permit<act::WriteKeys>) -> Result<Vec<KeyFile>, CoreError> {
-        Ok(self.0.store.key_files(permit.cluster()?, self.0.clock.now(), LISTED).await?)
+        Ok(self.store.key_files(permit.cluster()?, self.clock.now(), LISTED).await?)
     }
 
     /// Begins to write a kept file; the rest is written as it is taken. With `reveal` it has the values of masked keys, too.
@@ -90,15 +90,15 @@ impl Console {
                 masked |= shown.masked(record);
             }
         }
-        let name = self.record_of(cluster).await?.name;
+        let name = self.clusters.record_of(cluster).await?.name;
         let with = if masked { ", with masked values" } else { "" };
         let draft = AuditDraft::by(permit.actor(), "key.download", &name);
-        self.record(draft.detail(&format!("{id}: {}{with}", counted(keys, "key")))).await?;
+        self.audit.record(draft.detail(&format!("{id}: {}{with}", counted(keys, "key")))).await?;
         let (parts, taken) = mpsc::channel(AHEAD);
-        let (console, file, number) = (self.clone(), id.clone(), kept.parts);
-        let stop = self.runtime()?.stop.clone();
+        let (service, file, number) = (self.clone(), id.clone(), kept.parts);
+        let stop = self.stop.clone();
         tokio::spawn(stop.run_until_cancelled_owned(async move {
-            if let Err(error) = console.send_parts(&file, number, &shown, &parts).await {
+            if let Err(error) = service.send_parts(&file, number, &shown, &parts).await {
                 // Whoever takes the file may be gone; nobody else needs to know.
                 let _ = parts.send(Err(error)).await;
             }
@@ -144,8 +144,8 @@ impl Console {
         let cluster = permit.cluster()?;
         let kept = self.key_file_of(cluster, id).await?;
         self.check_file(permit.actor(), cluster, id).await?;
-        let name = self.record_of(cluster).await?.name;
-        let mut tx = self.0.store.begin().await?;
+        let name = self.clusters.record_of(cluster).await?.name;
+        let mut tx = self.store.begin().await?;
         if tx.key_file_is_needed(id).await? {
             tx.rollback().await?;
             return Err(Problem::new(ProblemKind::Conflict, "An operation that is not finished needs this file")
@@ -155,7 +155,7 @@ impl Console {
         tx.delete_key_file(id).await?;
         let draft = AuditDraft::by(permit.actor(), "key.drop_file", &name);
         let detail = format!("{id}: {}, {}", counted(kept.file.keys.0, "key"), kept.file.why);
-        draft.detail(&detail).write(&mut tx, self.0.clock.now()).await?;
+        draft.detail(&detail).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
     }
@@ -172,8 +172,8 @@ impl Console {
         by: &str,
         bytes: u64,
     ) -> Result<(), CoreError> {
-        let most = self.0.config.key_files_bytes;
-        let missing = tx.make_room_for_key_file(cluster, by, (bytes.max(1), most), self.0.clock.now()).await?;
+        let most = self.config.key_files_bytes;
+        let missing = tx.make_room_for_key_file(cluster, by, (bytes.max(1), most), self.clock.now()).await?;
         if missing == 0 {
             return Ok(());
         }
@@ -188,7 +188,7 @@ impl Console {
     /// # Errors
     /// `NotFound`.
     pub(crate) async fn key_file_of(&self, cluster: &ClusterId, id: &KeyFileId) -> Result<KeptKeyFile, CoreError> {
-        let kept = self.0.store.key_file(id, self.0.clock.now()).await?;
+        let kept = self.store.key_file(id, self.clock.now()).await?;
         kept.filter(|kept| kept.file.cluster == *cluster).ok_or_else(|| CoreError::not_found("file of keys", id))
     }
 
@@ -197,7 +197,7 @@ impl Console {
     /// # Errors
     /// The storage failed, or the part is not what was kept.
     pub(crate) async fn records(&self, id: &KeyFileId, number: u32) -> Result<Vec<Record>, CoreError> {
-        let part = self.0.store.key_file_part(id, number).await?;
+        let part = self.store.key_file_part(id, number).await?;
         bulk::records_of(part.expose_secret()).map_err(|error| CoreError::caused("a kept file cannot be read", error))
     }
 }

@@ -3,8 +3,8 @@
 //! `quorate_keys`'.
 
 use crate::{
-    console::Console,
     error::{CoreError, chain},
+    keys::Keys,
 };
 use quorate_domain::{
     ClusterId, Timestamp,
@@ -13,14 +13,14 @@ use quorate_domain::{
 };
 use quorate_keys::{Changed, Keeper, Visible, changed};
 
-impl Console {
+impl Keys {
     /// How far the revision of a cluster had come: once a minute for some days, then once an hour, and closer together in the last hour.
     pub(super) async fn noted_revisions(&self, cluster: &ClusterId) -> Vec<(Timestamp, Wide)> {
-        let kept = self.0.store.revision_marks(cluster).await.unwrap_or_else(|error| {
+        let kept = self.store.revision_marks(cluster).await.unwrap_or_else(|error| {
             tracing::warn!(error = chain(&error), "what was noted of revisions cannot be read");
             Vec::new()
         });
-        let lately = self.runtime().map(|runtime| runtime.live.revisions(cluster)).unwrap_or_default();
+        let lately = self.live().map(|live| live.revisions(cluster)).unwrap_or_default();
         joined(kept, lately)
     }
 

@@ -6,9 +6,8 @@ use super::{edit::read::ANSWER, rules::may};
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
-    keys::client::key_problem,
+    keys::{Keys, client::key_problem},
     permit::{Permit, act},
 };
 use futures::{StreamExt, TryStreamExt, stream};
@@ -33,7 +32,7 @@ const KEYS_SHOWN: usize = 1000;
 /// etcd's limit (`lease.MaxLeaseTTL`), in seconds.
 const TTL_MAX: i64 = 9_000_000_000;
 
-impl Console {
+impl Keys {
     /// A page of the leases of the permit's cluster, by id, behind `after`: each with its time and 20 of its keys. `limit` is 500 at
     /// most, and 100 if zero.
     ///
@@ -72,12 +71,13 @@ impl Console {
             return Err(Problem::field("ttl", format!("A lease lives for 1 to {TTL_MAX} seconds")).into());
         }
         let client = self.key_client(cluster).await?;
-        let (object, told) = (self.cluster_object(cluster).await?, format!("{} s", grant.ttl));
-        self.record(AuditDraft::by(actor, "lease.grant", &object).detail(&told)).await?;
+        let (object, told) = (self.audit.cluster_object(cluster).await?, format!("{} s", grant.ttl));
+        self.audit.record(AuditDraft::by(actor, "lease.grant", &object).detail(&told)).await?;
         match client.member().grant_lease(grant.ttl, ANSWER).await {
             Ok(id) => {
                 let id = LeaseId(id.cast_unsigned());
-                self.record(AuditDraft::by(actor, "lease.grant", &object).detail(&format!("{told}, lease {id}")))
+                self.audit
+                    .record(AuditDraft::by(actor, "lease.grant", &object).detail(&format!("{told}, lease {id}")))
                     .await?;
                 Ok(Lease { id, ttl: grant.ttl, granted: grant.ttl, keys: Vec::new(), key_count: Some(0) })
             }
@@ -93,18 +93,18 @@ impl Console {
         let (cluster, actor) = (permit.cluster()?, permit.actor());
         let visible = self.visible_to(actor, cluster).await?;
         let lease = self.read_lease(cluster, id).await?.ok_or_else(|| gone(id))?;
-        let (object, told) = (self.cluster_object(cluster).await?, format!("lease {id}"));
+        let (object, told) = (self.audit.cluster_object(cluster).await?, format!("lease {id}"));
         if let Some(why) = not_mine(actor, Action::WriteKeys, cluster, &lease) {
-            self.record_denial(actor, "lease.keep_alive", &object, &format!("{told}: {why}")).await;
+            self.audit.record_denial(actor, "lease.keep_alive", &object, &format!("{told}: {why}")).await;
             return Err(Problem::new(ProblemKind::Forbidden, why).into());
         }
         let client = self.key_client(cluster).await?;
-        self.record(AuditDraft::by(actor, "lease.keep_alive", &object).detail(&told)).await?;
+        self.audit.record(AuditDraft::by(actor, "lease.keep_alive", &object).detail(&told)).await?;
         match client.member().keep_lease_alive(id.0.cast_signed(), ANSWER).await {
             Ok(ttl) if ttl > 0 => {}
             Ok(_) => {
                 let failed = AuditDraft::by(actor, "lease.keep_alive", &object).outcome(AuditOutcome::Failed);
-                self.record(failed.detail(&format!("{told} has ended"))).await?;
+                self.audit.record(failed.detail(&format!("{told} has ended"))).await?;
                 return Err(gone(id));
             }
             Err(error) => {
@@ -128,10 +128,10 @@ impl Console {
         let mut lease = self.read_lease(cluster, id).await?.ok_or_else(|| gone(id))?;
         // etcd tells them in no order.
         lease.keys.sort_unstable();
-        let object = self.cluster_object(cluster).await?;
+        let object = self.audit.cluster_object(cluster).await?;
         let draft = || AuditDraft::by(actor, "lease.revoke", &object);
         if let Some(why) = not_mine(actor, Action::DeleteKeys, cluster, &lease) {
-            self.record_denial(actor, "lease.revoke", &object, &format!("lease {id}: {why}")).await;
+            self.audit.record_denial(actor, "lease.revoke", &object, &format!("lease {id}: {why}")).await;
             return Err(Problem::new(ProblemKind::Forbidden, why).into());
         }
         let client = self.key_client(cluster).await?;
@@ -139,7 +139,7 @@ impl Console {
         // Keeping them takes its time, and whoever uses the lease may have hung more on it.
         if self.read_lease(cluster, id).await?.is_some_and(|now| other_keys(&lease, now)) {
             let title = format!("Other keys hang on lease {id} than a moment ago: look at them, and revoke it again");
-            self.record(draft().detail(&title).outcome(AuditOutcome::Failed)).await?;
+            self.audit.record(draft().detail(&title).outcome(AuditOutcome::Failed)).await?;
             return self.revoked_nothing(kept, CoreError::conflict(title)).await;
         }
         let Err(error) = client.member().revoke_lease(id.0.cast_signed(), ANSWER).await else { return Ok(()) };
@@ -176,7 +176,7 @@ impl Console {
         let going = match lease.keys.len() {
             0 => {
                 let told = format!("lease {id}, no key goes with it");
-                self.record(row.detail(&told)).await?;
+                self.audit.record(row.detail(&told)).await?;
                 return Ok((None, told));
             }
             1 => "1 key goes".to_owned(),
@@ -184,7 +184,7 @@ impl Console {
         };
         let why = format!("before the lease {id} was revoked");
         let file = self.new_key_file(actor, cluster, format!("lease-{id}.ndjson"), why);
-        let names = self.keys_in_audit(cluster, &lease.keys).await?;
+        let names = self.audit.keys_in_audit(cluster, &lease.keys).await?;
         let told = format!("lease {id}, {going} with it, kept as {}: {names}", file.id);
         let file = self.keep_values(file, &lease.keys, row.detail(&told)).await?;
         Ok((Some(file), told))
@@ -192,7 +192,7 @@ impl Console {
 
     /// Notes that etcd refused, and what a person is told of it.
     async fn refused(&self, draft: AuditDraft, error: EtcdError) -> Result<CoreError, CoreError> {
-        self.record(draft.outcome(AuditOutcome::Failed)).await?;
+        self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
         Ok(key_problem(error))
     }
 

@@ -4,8 +4,8 @@
 
 use super::edit::{about, read::wide};
 use crate::{
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use futures::future::join_all;
@@ -26,7 +26,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 const AGAIN: usize = 3;
 const PAUSE: Duration = Duration::from_millis(300);
 
-impl Console {
+impl Keys {
     /// What every member, learners too, says of the permit's key, and whether they agree.
     ///
     /// # Errors
@@ -37,8 +37,8 @@ impl Console {
             _ => Key::default(),
         };
         let (cluster, key) = about(permit, &asked)?;
-        let (view, record) = (self.view_of(cluster)?, self.record_of(cluster).await?);
-        let at = self.0.clock.now();
+        let (view, record) = (self.clusters.view_of(cluster)?, self.clusters.record_of(cluster).await?);
+        let at = self.clock.now();
         // With a salt that nobody learns, the digest of a masked value says whether members agree and not what it is.
         let masked = self.key_settings_of(cluster).await?.masks(key.as_bytes());
         let salt = if masked { [self.random(), self.random()].concat() } else { Vec::new() };

@@ -9,8 +9,8 @@ use super::{
     values::{masked_problem, missing},
 };
 use crate::{
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -34,7 +34,7 @@ const SLICE: Duration = Duration::from_secs(3);
 /// … and at how many bytes of keys and values; both end with a part of the file.
 const BYTES: usize = 4 << 20;
 
-impl Console {
+impl Keys {
     /// What an import of a kept file would do now, as far as that can be seen in some seconds; the answer says where to go on.
     ///
     /// # Errors

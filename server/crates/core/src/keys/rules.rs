@@ -4,8 +4,9 @@
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
+    context::OpenedSnapshots,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -40,7 +41,7 @@ impl Granted {
     }
 }
 
-impl Console {
+impl Keys {
     /// The keys with which `actor` may do `action`, as far as etcd lets the console's own user read them.
     ///
     /// # Errors
@@ -61,7 +62,7 @@ impl Console {
     /// The prefixes below which `actor` may do `action` with keys of `cluster`; none for everywhere. Whoever got a permit for an
     /// opened snapshot reads all of it.
     pub(super) fn key_prefixes(&self, actor: &Actor, action: Action, cluster: &ClusterId) -> Option<Vec<Key>> {
-        match self.opened_source(cluster) {
+        match self.opened.source(cluster) {
             Some(_) => None,
             None => actor.rights.prefixes(action, cluster),
         }
@@ -70,18 +71,18 @@ impl Console {
     /// The keys whose names `actor` may see.
     ///
     /// # Errors
-    /// As [`Console::visible`].
+    /// As [`Keys::visible`].
     pub(crate) async fn visible_to(&self, actor: &Actor, cluster: &ClusterId) -> Result<Visible, CoreError> {
         self.visible(actor, cluster, Action::ViewKeys).await
     }
 
     async fn granted(&self, cluster: &ClusterId) -> Result<Visible, CoreError> {
         // A throw-away etcd is asked with the login that opened it; what that may not read was said when it was opened.
-        let opened = self.opened_source(cluster).is_some();
-        if opened || self.record_of(cluster).await?.access.is_none() {
+        let opened = self.opened.source(cluster).is_some();
+        if opened || self.clusters.record_of(cluster).await?.access.is_none() {
             return Ok(Visible::all());
         }
-        let parts = &self.runtime()?.keys;
+        let parts = &self.parts;
         let last = parts.granted.known().get(cluster).cloned();
         if let Some((visible, at)) = &last
             && at.elapsed() < FRESH
@@ -109,8 +110,8 @@ impl Console {
     /// # Errors
     /// `NotFound`.
     pub async fn key_rules(&self, _permit: &Permit<act::ManageKeys>, user: &UserId) -> Result<Vec<KeyRule>, CoreError> {
-        self.0.store.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))?;
-        Ok(self.0.store.key_rules(user).await?)
+        self.store.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))?;
+        Ok(self.store.key_rules(user).await?)
     }
 
     /// Replaces the rules of a user. Where that changes what the user may, all sessions of the user end.
@@ -124,9 +125,9 @@ impl Console {
         user: &UserId,
         rules: &[KeyRule],
     ) -> Result<(), CoreError> {
-        let row = self.0.store.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))?;
-        self.check_accounts(permit.actor(), "user.key_rules", &row.name).await?;
-        let mut tx = self.0.store.begin().await?;
+        let row = self.store.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))?;
+        self.auth.check_accounts(permit.actor(), "user.key_rules", &row.name).await?;
+        let mut tx = self.store.begin().await?;
         if let Err(problem) = check_rules(&mut tx, rules).await? {
             tx.rollback().await?;
             return Err(problem.into());
@@ -143,7 +144,7 @@ impl Console {
             tx.delete_sessions_of(user).await?;
         }
         let draft = AuditDraft::by(permit.actor(), "user.key_rules", &row.name).detail(&words(rules));
-        draft.write(&mut tx, self.0.clock.now()).await?;
+        draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
     }

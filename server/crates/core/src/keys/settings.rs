@@ -3,8 +3,9 @@
 
 use crate::{
     audit::AuditDraft,
-    console::Console,
+    context::OpenedSnapshots,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -12,7 +13,7 @@ use quorate_domain::{
     keys::{Key, KeySettings},
 };
 
-impl Console {
+impl Keys {
     /// How the keys of the permit's cluster are handled. Whoever may not see all keys is told only of masks that lie over some of
     /// those that may be seen.
     ///
@@ -39,26 +40,26 @@ impl Console {
         settings: &KeySettings,
     ) -> Result<(), CoreError> {
         let cluster = permit.cluster()?;
-        let record = self.record_of(cluster).await?;
+        let record = self.clusters.record_of(cluster).await?;
         if let Some((field, why)) = settings.problem() {
             return Err(Problem::field(field, why).into());
         }
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         tx.set_key_settings(cluster, settings).await?;
         let draft = AuditDraft::by(permit.actor(), "key.settings", &record.name).detail(&words(settings));
-        draft.write(&mut tx, self.0.clock.now()).await?;
+        draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
     }
 
     pub(crate) async fn key_settings_of(&self, cluster: &ClusterId) -> Result<KeySettings, CoreError> {
         // A snapshot's keys are handled as those of its cluster.
-        let cluster = match self.opened_source(cluster) {
+        let cluster = match self.opened.source(cluster) {
             Some((_, of)) => of,
             None => Some(cluster.clone()),
         };
         let Some(cluster) = cluster else { return Ok(KeySettings::default()) };
-        Ok(self.0.store.key_settings(&cluster).await?.unwrap_or_default())
+        Ok(self.store.key_settings(&cluster).await?.unwrap_or_default())
     }
 }
 

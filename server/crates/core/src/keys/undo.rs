@@ -7,9 +7,8 @@ use super::edit::{
     send::Edit,
 };
 use crate::{
-    console::Console,
     error::CoreError,
-    keys::client::key_problem,
+    keys::{Keys, client::key_problem},
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -27,7 +26,7 @@ const LOOKED_AT: u32 = 5000;
 /// For how long a change may be under way, in milliseconds: longer than it is sent and asked for at most.
 const UNDER_WAY: u64 = 60_000;
 
-impl Console {
+impl Keys {
     /// What can be taken back of the permit's cluster: the newest 200 changes of keys that the actor may see. A revision of 0
     /// means that it is not known whether the change was made.
     ///
@@ -36,7 +35,7 @@ impl Console {
     pub async fn key_undos(&self, permit: &Permit<act::WriteKeys>) -> Result<Vec<KeyUndo>, CoreError> {
         let cluster = permit.cluster()?;
         let visible = self.visible_to(permit.actor(), cluster).await?;
-        let mut undos = self.0.store.key_undos(cluster, self.0.clock.now(), LOOKED_AT).await?;
+        let mut undos = self.store.key_undos(cluster, self.clock.now(), LOOKED_AT).await?;
         undos.retain(|undo| visible.shows(undo.key.as_bytes()));
         undos.truncate(LISTED);
         Ok(undos)
@@ -46,21 +45,21 @@ impl Console {
     ///
     /// # Errors
     /// `NotFound` for a change of another cluster or one that is not kept any more; `Forbidden` when the actor may not write
-    /// its key; `Conflict` when there is nothing to take back; as [`Console::put_key`].
+    /// its key; `Conflict` when there is nothing to take back; as [`Keys::put_key`].
     pub async fn undo_edit(&self, permit: &Permit<act::WriteKeys>, id: &KeyUndoId) -> Result<EditAnswer, CoreError> {
         let cluster = permit.cluster()?;
-        let kept = self.0.store.key_undo(id, self.0.clock.now()).await?.filter(|kept| kept.cluster == *cluster);
+        let kept = self.store.key_undo(id, self.clock.now()).await?.filter(|kept| kept.cluster == *cluster);
         let kept = kept.ok_or_else(|| CoreError::not_found("kept change", id))?;
         let key = &kept.undo.key;
         if !self.visible_to(permit.actor(), cluster).await?.shows(key.as_bytes()) {
             return Err(CoreError::not_found("kept change", id));
         }
         let mine: Permit<act::WriteKeys> =
-            self.permit(permit.actor(), Scope::Keys(cluster.clone(), key.0.clone())).await?;
+            self.auth.permit(permit.actor(), Scope::Keys(cluster.clone(), key.0.clone())).await?;
         let (there, revision) = self.read_key(cluster, key.as_bytes(), 0).await?;
         match standing(&kept.undo, there.as_ref().map(meta_of).as_ref()) {
             Standing::AsLeft => {}
-            Standing::NeverMade if self.0.clock.now().since(kept.undo.at) < UNDER_WAY => {
+            Standing::NeverMade if self.clock.now().since(kept.undo.at) < UNDER_WAY => {
                 return Err(Problem::new(ProblemKind::Conflict, "There is nothing to take back yet")
                     .with_detail("This change may still be on its way; try again in a minute.")
                     .into());
@@ -126,7 +125,7 @@ impl Console {
     /// Drops a kept change that never came to be.
     async fn never_made(&self, id: &KeyUndoId) -> CoreError {
         let dropped = async {
-            let mut tx = self.0.store.begin().await?;
+            let mut tx = self.store.begin().await?;
             tx.delete_key_undo(id).await?;
             tx.commit().await
         };

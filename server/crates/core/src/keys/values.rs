@@ -13,8 +13,8 @@ use super::{
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -37,7 +37,7 @@ struct Look {
     masked: bool,
 }
 
-impl Console {
+impl Keys {
     /// The value of the permit's key as it is shown.
     ///
     /// # Errors
@@ -60,7 +60,7 @@ impl Console {
     /// At which revision the permit's key was written, and the revision that this was read at; its value is not read.
     ///
     /// # Errors
-    /// As [`Console::value`].
+    /// As [`Keys::value`].
     pub async fn value_written(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -77,7 +77,7 @@ impl Console {
     /// The whole value of the permit's key.
     ///
     /// # Errors
-    /// As [`Console::value`]; `Forbidden` for a masked one that is not revealed.
+    /// As [`Keys::value`]; `Forbidden` for a masked one that is not revealed.
     pub async fn value_bytes(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -94,7 +94,7 @@ impl Console {
     /// How two values of the permit's key differ; where it was not there, it counts as empty.
     ///
     /// # Errors
-    /// As [`Console::value`]; `Forbidden` for a masked one that is not revealed.
+    /// As [`Keys::value`]; `Forbidden` for a masked one that is not revealed.
     pub async fn value_diff(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -160,8 +160,8 @@ impl Console {
             return Ok(false);
         }
         if reveal {
-            let object = self.key_object(cluster, key).await?;
-            self.record(AuditDraft::by(permit.actor(), "key.reveal", &object)).await?;
+            let object = self.audit.key_object(cluster, key).await?;
+            self.audit.record(AuditDraft::by(permit.actor(), "key.reveal", &object)).await?;
         }
         Ok(!reveal)
     }
@@ -192,7 +192,7 @@ impl Console {
 
     /// When the value that is shown came to be, where an index happens to know.
     fn changed_at(&self, cluster: &ClusterId, view: &ValueView) -> Option<quorate_domain::Timestamp> {
-        let keeper = self.runtime().ok()?.keys.indexes.peek(cluster)?;
+        let keeper = self.parts.indexes.peek(cluster)?;
         let known = keeper.read(|index| index.get(view.key.as_bytes())).flatten()?;
         known.changed_at.filter(|_| known.mod_revision == view.meta.mod_revision)
     }

@@ -6,8 +6,8 @@ use super::rules::may;
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
     error::CoreError,
+    keys::Keys,
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -41,7 +41,7 @@ pub(crate) fn places(kind: &str, params: &Value) -> Option<Vec<KeyPlace>> {
     })
 }
 
-impl Console {
+impl Keys {
     /// The audit row about the keys that `plan` changes, once it is the operation `id`; none where it changes none. `start` is the row of
     /// its start, which names no keys.
     ///
@@ -61,7 +61,7 @@ impl Console {
         };
         let (mut object, mut detail) = (plan.cluster_name.clone(), id.to_string());
         for (number, place) in places.iter().enumerate() {
-            let told = self.key_object(&place.cluster, &place.prefix).await?;
+            let told = self.audit.key_object(&place.cluster, &place.prefix).await?;
             match number {
                 0 => object = told,
                 _ => detail = format!("{detail}, from {told}"),
@@ -79,15 +79,15 @@ impl Console {
         let below = |cluster: &ClusterId, prefix: &Key| Scope::Keys(cluster.clone(), prefix.0.clone());
         match params {
             OperationParams::DeleteKeys(params) => {
-                self.permit::<act::DeleteKeys>(actor, below(&params.cluster, &params.prefix)).await?;
+                self.auth.permit::<act::DeleteKeys>(actor, below(&params.cluster, &params.prefix)).await?;
             }
             OperationParams::CopyKeys(params) => {
-                self.permit::<act::WriteKeys>(actor, below(&params.cluster, params.target())).await?;
-                self.permit::<act::ReadValues>(actor, below(&params.from, &params.prefix)).await?;
+                self.auth.permit::<act::WriteKeys>(actor, below(&params.cluster, params.target())).await?;
+                self.auth.permit::<act::ReadValues>(actor, below(&params.from, &params.prefix)).await?;
                 self.check_masks(params).await?;
             }
             OperationParams::ImportKeys(params) => {
-                self.permit::<act::WriteKeys>(actor, Scope::Cluster(params.cluster.clone())).await?;
+                self.auth.permit::<act::WriteKeys>(actor, Scope::Cluster(params.cluster.clone())).await?;
                 self.check_file(actor, &params.cluster, &params.file).await?;
             }
             other if other.kind().traits().changes_keys => {
@@ -121,7 +121,7 @@ impl Console {
     ) -> Result<Vec<(ClusterId, String)>, CoreError> {
         let rights = &permit.actor().rights;
         let may = |id: &ClusterId| rights.allows(Action::WriteKeys, &Scope::Cluster(id.clone()));
-        let all = self.fleet(permit).await?.into_iter().filter(|view| may(&view.id));
+        let all = self.clusters.fleet(permit).await?.into_iter().filter(|view| may(&view.id));
         Ok(all.map(|view| (view.id, view.name)).collect())
     }
 
@@ -146,7 +146,7 @@ impl Console {
                 records.into_iter().find(|record| !may(actor, Action::WriteKeys, cluster, record.key.as_bytes()))
             {
                 // The refusal says what the rules allow, and has its row; it never says what the key is called.
-                self.permit::<act::WriteKeys>(actor, Scope::Keys(cluster.clone(), record.key.0)).await?;
+                self.auth.permit::<act::WriteKeys>(actor, Scope::Keys(cluster.clone(), record.key.0)).await?;
             }
         }
         Ok(())

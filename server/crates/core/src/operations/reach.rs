@@ -2,8 +2,8 @@
 //! of the plan before it is shown or started; the rule itself is `domain::access`'.
 
 use crate::{
-    console::Console,
     error::CoreError,
+    operations::Operations,
     permit::{RunPermit, scope_of},
 };
 use quorate_domain::{
@@ -11,7 +11,7 @@ use quorate_domain::{
 };
 use serde_json::Value;
 
-impl Console {
+impl Operations {
     /// Refuses parameters that name a host or a snapshot which the permit's holder may not use.
     ///
     /// # Errors
@@ -25,14 +25,14 @@ impl Console {
         let mut known = Vec::new();
         for host in hosts {
             // The planner reports a host that does not exist.
-            known.extend(self.0.store.host(host).await?.map(|host| host.id));
+            known.extend(self.store.host(host).await?.map(|host| host.id));
         }
         if !known.is_empty() {
             let cluster = self.known_cluster(cluster).await?;
             self.check_hosts(permit, cluster.as_ref(), &known).await?;
         }
         if let Some(id) = snapshot
-            && let Some(snapshot) = self.0.store.snapshot(id).await?
+            && let Some(snapshot) = self.store.snapshot(id).await?
         {
             let rights = &permit.actor().rights;
             if !rights.sees_of(snapshot.whose()) {
@@ -40,7 +40,7 @@ impl Console {
             }
             if !rights.allows(Action::ReadSnapshots, &scope_of(snapshot.whose())) {
                 let why = format!("A restore takes the right to read {}: be an admin in its cluster", snapshot.name);
-                self.record_denial(permit.actor(), "permit.read_snapshots", &snapshot.name, &why).await;
+                self.audit.record_denial(permit.actor(), "permit.read_snapshots", &snapshot.name, &why).await;
                 return Err(Problem::new(ProblemKind::Forbidden, why).into());
             }
         }
@@ -65,7 +65,7 @@ impl Console {
 
     async fn known_cluster(&self, cluster: Option<&ClusterId>) -> Result<Option<ClusterRecord>, CoreError> {
         Ok(match cluster {
-            Some(cluster) => self.0.store.cluster(cluster).await?,
+            Some(cluster) => self.store.cluster(cluster).await?,
             None => None,
         })
     }
@@ -86,8 +86,8 @@ impl Console {
     async fn told_reach(&self, permit: &RunPermit, scope: &Scope) -> Result<(), CoreError> {
         let refused = permit.reaches(scope);
         if let Err(CoreError::Problem(problem)) = &refused {
-            let object = self.told_object(permit.actor(), scope).await;
-            self.record_denial(permit.actor(), "operation.plan", &object, &problem.title).await;
+            let object = self.auth.told_object(permit.actor(), scope).await;
+            self.audit.record_denial(permit.actor(), "operation.plan", &object, &problem.title).await;
         }
         refused
     }

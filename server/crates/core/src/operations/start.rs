@@ -2,7 +2,12 @@
 //! the decision of a second person where the cluster's rule asks for one, and audit rows are one transaction, so that nothing is
 //! approved and not started. What becomes of a request is in `approvals`.
 
-use crate::{approvals::Approving, audit::AuditDraft, console::Console, error::CoreError, permit::RunPermit};
+use crate::{
+    audit::AuditDraft,
+    error::CoreError,
+    operations::{Operations, approvals::Approving},
+    permit::RunPermit,
+};
 use quorate_domain::{
     ClusterId, OperationId, Problem, ProblemKind, UserId, approval,
     operation::{Choice, OperationKind, OperationState},
@@ -35,7 +40,7 @@ pub(crate) struct Go<'a> {
     pub(crate) by: By<'a>,
 }
 
-impl Console {
+impl Operations {
     /// Starts what was reviewed; when the facts have moved since, starts nothing and answers the plan as it is now. Where the
     /// cluster's two-person rule covers it, only a request is made.
     ///
@@ -45,7 +50,7 @@ impl Console {
     pub async fn start(&self, permit: &RunPermit, request: StartRequest) -> Result<StartOutcome, CoreError> {
         let StartRequest { kind, params, digest, confirm, reason } = request;
         let (plan, actor) = (self.make_plan(permit, &kind, params.clone()).await?, permit.actor());
-        self.check_start(permit, &plan.title, plan.confirm.as_deref(), confirm.as_deref()).await?;
+        self.auth.check_start(permit, &plan.title, plan.confirm.as_deref(), confirm.as_deref()).await?;
         let Some(stuck) = self.ready_to_start(&plan, plan.digest() == digest, &actor.user).await? else {
             return Ok(StartOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
         };
@@ -66,7 +71,7 @@ impl Console {
     /// Whether the start of `plan` takes a second person.
     async fn takes_two(&self, plan: &Plan) -> Result<bool, CoreError> {
         match &plan.cluster {
-            Some(cluster) if covered(plan) => Ok(self.0.store.notes_of(cluster).await?.two_persons),
+            Some(cluster) if covered(plan) => Ok(self.store.notes_of(cluster).await?.two_persons),
             _ => Ok(false),
         }
     }
@@ -93,7 +98,7 @@ impl Console {
             return Err(CoreError::conflict("A check fails, so this cannot start; the plan says which and what to do"));
         }
         if let Some(cluster) = &plan.cluster {
-            self.check_maintenance(cluster, &plan.cluster_name, user).await?;
+            self.clusters.check_maintenance(cluster, &plan.cluster_name, user).await?;
         }
         Ok(Some(stuck))
     }
@@ -103,7 +108,7 @@ impl Console {
         if !OperationKind::parse(&plan.kind).is_some_and(|kind| kind.traits().takes_over) {
             return Ok(Vec::new());
         }
-        let mut stuck = self.0.store.unfinished_operations().await?;
+        let mut stuck = self.store.unfinished_operations().await?;
         stuck.retain(|row| {
             row.state == OperationState::Stuck
                 && (row.cluster.is_some() && row.cluster == plan.cluster
@@ -128,14 +133,14 @@ impl Console {
     /// switched on.
     pub(crate) async fn accept_after(&self, go: Go<'_>) -> Result<OperationId, CoreError> {
         let Go { plan, actor, draft, stuck, by } = go;
-        let (engine, now) = (&self.runtime()?.engine, self.0.clock.now());
+        let (engine, now) = (self.engine()?, self.clock.now());
         let cluster = plan.cluster.clone().unwrap_or_else(|| ClusterId::from_random(self.random()));
-        let forebears = self.forebears(plan).await?;
+        let forebears = self.auth.forebears(plan).await?;
         let mut row = engine.row(plan, actor, cluster.clone())?;
         let id = row.id.clone();
-        let keys = self.key_work_row(plan, &id, &draft).await?;
+        let keys = self.keys.key_work_row(plan, &id, &draft).await?;
         let mut detail = format!("{id}, plan {}", &plan.digest()[..12]);
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         for (forebear, handed) in &forebears {
             tx.hand_roles_on(&cluster, forebear, *handed).await?;
         }
@@ -172,7 +177,7 @@ impl Console {
         if let Some(row) = keys {
             row.write(&mut tx, now).await?;
         }
-        let (console, engine, started) = (self.clone(), engine.clone(), id.clone());
+        let (service, engine, started) = (self.clone(), engine.clone(), id.clone());
         whatever_the_caller_does(async move {
             tx.commit().await?;
             for (other, entry, progress) in &ended {
@@ -180,7 +185,7 @@ impl Console {
             }
             engine.resume(started);
             if let Some(request) = request {
-                console.tell_approval(&request).await;
+                service.tell_approval(&request).await;
             }
             Ok(())
         })
@@ -192,7 +197,7 @@ impl Console {
     /// claimed host also fails a check and so moves the digest. `ending` do not count.
     async fn claimed(&self, plan: &Plan, ending: &[OperationRow]) -> Result<Option<OperationId>, CoreError> {
         let ends = |id: &OperationId| ending.iter().any(|row| row.id == *id);
-        let held = self.0.store.claims_of_hosts().await?;
+        let held = self.store.claims_of_hosts().await?;
         let by_host = held.into_iter().find(|(host, by)| plan.hosts.contains(host) && !ends(by)).map(|(_, by)| by);
         if by_host.is_some() {
             return Ok(by_host);
@@ -200,7 +205,7 @@ impl Console {
         if plan.cluster_name.is_empty() {
             return Ok(None);
         }
-        let unfinished = self.0.store.unfinished_operations().await?;
+        let unfinished = self.store.unfinished_operations().await?;
         let of_its_name = |o: &OperationRow| o.cluster_name.eq_ignore_ascii_case(&plan.cluster_name) && !ends(&o.id);
         Ok(unfinished.into_iter().find(of_its_name).map(|o| o.id))
     }
@@ -258,28 +263,28 @@ mod tests {
     #[tokio::test]
     async fn a_rescue_takes_over_what_rests_stuck_in_one_transaction_and_nothing_else_does() {
         let (_dir, console) = a_console().await;
-        let store = &console.0.store;
+        let store = &console.store;
         console.bring_up().await.expect("up");
         let cluster = ClusterId::from_random([7; 10]);
-        let engine = &console.runtime().expect("up").engine;
+        let engine = console.operations.engine().expect("up");
         let other = engine.row(&plan("restore_in_place", &cluster), "ada", cluster.clone()).expect("a row");
         let mut tx = store.begin().await.expect("begins");
         tx.insert_operation(&other).await.expect("accepted");
         tx.append_log(&other.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("legal");
         tx.commit().await.expect("commits");
         let rescue = plan("rescue_cluster", &cluster);
-        assert_eq!(console.taken_over(&rescue).await.expect("read"), [], "it runs");
-        assert_eq!(console.claimed(&rescue, &[]).await.expect("read"), Some(other.id.clone()));
+        assert_eq!(console.operations.taken_over(&rescue).await.expect("read"), [], "it runs");
+        assert_eq!(console.operations.claimed(&rescue, &[]).await.expect("read"), Some(other.id.clone()));
         let mut tx = store.begin().await.expect("begins");
         tx.append_log(&other.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("legal");
         tx.commit().await.expect("commits");
-        assert_eq!(console.taken_over(&plan("rolling_restart", &cluster)).await.expect("read"), []);
-        let stuck = console.taken_over(&rescue).await.expect("read");
+        assert_eq!(console.operations.taken_over(&plan("rolling_restart", &cluster)).await.expect("read"), []);
+        let stuck = console.operations.taken_over(&rescue).await.expect("read");
         assert_eq!(stuck.iter().map(|row| &row.id).collect::<Vec<_>>(), [&other.id]);
-        assert_eq!(console.claimed(&rescue, &stuck).await.expect("read"), None);
+        assert_eq!(console.operations.claimed(&rescue, &stuck).await.expect("read"), None);
         let draft = AuditDraft::of("bea", "", "operation.start", &rescue.title);
         let go = Go { plan: &rescue, actor: "bea", draft, stuck, by: By::One };
-        let id = console.accept_after(go).await.expect("accepted");
+        let id = console.operations.accept_after(go).await.expect("accepted");
         let state = async |id: &OperationId| store.operation(id).await.expect("read").expect("there").state;
         assert_eq!(state(&other.id).await, OperationState::HandedOver);
         let rows = store.audit_page(None, 20).await.expect("rows");
@@ -291,10 +296,11 @@ mod tests {
     #[tokio::test]
     async fn under_somebody_elses_maintenance_what_rests_is_only_ended() {
         let (_dir, console) = a_console().await;
-        let store = &console.0.store;
+        let store = &console.store;
         console.bring_up().await.expect("up");
         let (cluster, now) = (ClusterId::from_random([5; 10]), console.now());
-        let row = console.runtime().expect("up").engine.row(&plan("rolling_restart", &cluster), "ada", cluster.clone());
+        let row =
+            console.operations.engine().expect("up").row(&plan("rolling_restart", &cluster), "ada", cluster.clone());
         let row = row.expect("a row");
         let bea = UserId::from_random([9; 10]);
         let new = NewMaintenance { from: None, until: now.plus_millis(3_600_000), reason: "new disks".into() };
@@ -308,19 +314,19 @@ mod tests {
         tx.commit().await.expect("commits");
         let ada = crate::actor::Actor::cli();
         for choice in [Choice::Retry, Choice::Skip, Choice::Undo, Choice::Proceed] {
-            let refused = Problem::from(console.steer(&ada, &row.id, choice).await.expect_err("kept off"));
+            let refused = Problem::from(console.operations.steer(&ada, &row.id, choice).await.expect_err("kept off"));
             assert!(refused.title.contains("bea has demo under maintenance"), "{choice:?}: {refused:?}");
         }
-        console.steer(&ada, &row.id, Choice::HandOver).await.expect("that lets go of the cluster");
-        assert!(console.check_maintenance(&cluster, "demo", &bea).await.is_ok(), "whoever has it goes on");
+        console.operations.steer(&ada, &row.id, Choice::HandOver).await.expect("that lets go of the cluster");
+        assert!(console.clusters.check_maintenance(&cluster, "demo", &bea).await.is_ok(), "whoever has it goes on");
     }
 
     #[tokio::test]
     async fn what_runs_or_rests_is_steered_by_one_person_although_its_start_took_two() {
         let (_dir, console) = a_console().await;
-        let store = &console.0.store;
+        let store = &console.store;
         console.bring_up().await.expect("up");
-        let engine = &console.runtime().expect("up").engine;
+        let engine = console.operations.engine().expect("up");
         for (n, choice) in [(1, Choice::Retry), (2, Choice::Undo), (3, Choice::HandOver)] {
             let cluster = ClusterId::from_random([n; 10]);
             let plan = Plan { cluster_name: format!("demo{n}"), ..plan("rolling_restart", &cluster) };
@@ -332,7 +338,7 @@ mod tests {
             tx.append_log(&row.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("legal");
             tx.commit().await.expect("commits");
             let ada = crate::actor::Actor::cli();
-            console.steer(&ada, &row.id, choice).await.unwrap_or_else(|error| panic!("{choice:?}: {error}"));
+            console.operations.steer(&ada, &row.id, choice).await.unwrap_or_else(|error| panic!("{choice:?}: {error}"));
             assert!(store.open_approvals().await.expect("read").is_empty(), "{choice:?} asks nobody");
         }
         let cluster = ClusterId::from_random([4; 10]);
@@ -340,11 +346,12 @@ mod tests {
         tx.set_two_persons(&cluster, true).await.expect("on");
         tx.commit().await.expect("commits");
         let plan = Plan { cluster_name: "demo4".into(), ..plan("rolling_restart", &cluster) };
-        assert!(console.plan_view(&plan).await.expect("a view").second_person);
+        assert!(console.operations.plan_view(&plan).await.expect("a view").second_person);
         let draft = AuditDraft::of("ada", "", "operation.start", &plan.title);
         let go = Go { plan: &plan, actor: "ada", draft: draft.clone(), stuck: Vec::new(), by: By::One };
-        let late = console.accept_after(go).await.expect_err("a rule that was switched on since the plan was made");
+        let late =
+            console.operations.accept_after(go).await.expect_err("a rule that was switched on since the plan was made");
         assert!(late.to_string().contains("two-person rule"), "{late}");
-        console.accept(&plan, "console", draft).await.expect("the console goes on with what two began");
+        console.operations.accept(&plan, "console", draft).await.expect("the console goes on with what two began");
     }
 }

@@ -58,7 +58,7 @@ impl Two {
 
     /// Somebody new who gave the password a moment ago.
     pub async fn person(&self, name: &str, role: Role) -> Actor {
-        let user = self.console.add_user(name, role, SecretString::from(PASSWORD)).await.expect("a user");
+        let user = self.console.auth.add_user(name, role, SecretString::from(PASSWORD)).await.expect("a user");
         let rights = quorate_domain::Rights::of(role);
         let reauthenticated_until = Some(Timestamp(i64::MAX));
         Actor { user, name: name.into(), rights, via: Via::Session, reauthenticated_until, ..Actor::cli() }
@@ -67,27 +67,30 @@ impl Two {
     /// The actor behind a new token of a user.
     pub async fn token(&self, owner: &str, destructive: bool) -> Actor {
         let wanted = CreateToken { destructive, ..CreateToken::new("ci", Role::Operator) };
-        let made = self.console.create_token_for(Some(owner), wanted).await.expect("a token");
+        let made = self.console.auth.create_token_for(Some(owner), wanted).await.expect("a token");
         let token = secrecy::ExposeSecret::expose_secret(&made.1).to_owned();
-        self.console.actor_for_token(&token, "").await.expect("read").expect("known")
+        self.console.auth.actor_for_token(&token, "").await.expect("read").expect("known")
     }
 
     pub async fn rule(&self, actor: &Actor, rule: TwoPersonRule) -> Result<Option<ApprovalId>, CoreError> {
-        let permit = self.console.permit::<act::RunDangerous>(actor, Scope::Cluster(self.id.clone())).await?;
-        Ok(self.console.set_two_person_rule(&permit, rule).await?.request)
+        let permit = self.console.auth.permit::<act::RunDangerous>(actor, Scope::Cluster(self.id.clone())).await?;
+        Ok(self.console.operations.set_two_person_rule(&permit, rule).await?.request)
     }
 
     pub async fn plan(&self, actor: &Actor) -> PlanView {
         let params = json!({"cluster": self.id, "prefix": "/app/"});
-        let permit = self.console.permit_run(actor, "delete_keys", &params).await.expect("a permit");
-        self.console.plan(&permit, PlanRequest { kind: "delete_keys".into(), params }).await.expect("a plan")
+        let permit = self.console.operations.permit_run(actor, "delete_keys", &params).await.expect("a permit");
+        self.console.operations.plan(&permit, PlanRequest { kind: "delete_keys".into(), params }).await.expect("a plan")
     }
 
     pub async fn start(&self, actor: &Actor, plan: &PlanView, reason: &str) -> Result<StartOutcome, CoreError> {
-        let permit = self.console.permit_run(actor, &plan.kind, &plan.params).await?;
+        let permit = self.console.operations.permit_run(actor, &plan.kind, &plan.params).await?;
         let reason = Some(reason.to_owned()).filter(|reason| !reason.is_empty());
         let (kind, params, digest) = (plan.kind.clone(), plan.params.clone(), plan.digest.clone());
-        self.console.start(&permit, StartRequest { kind, params, digest, confirm: plan.confirm.clone(), reason }).await
+        self.console
+            .operations
+            .start(&permit, StartRequest { kind, params, digest, confirm: plan.confirm.clone(), reason })
+            .await
     }
 
     /// A new request of `actor`.
@@ -101,13 +104,13 @@ impl Two {
     }
 
     pub async fn approve(&self, actor: &Actor, id: &ApprovalId) -> Result<ApprovalOutcome, Problem> {
-        let permit = self.console.permit_decision(actor, id).await.map_err(Problem::from)?;
-        self.console.approve(&permit, id, "looks right").await.map_err(Problem::from)
+        let permit = self.console.auth.permit_decision(actor, id).await.map_err(Problem::from)?;
+        self.console.operations.approve(&permit, id, "looks right").await.map_err(Problem::from)
     }
 
     pub async fn detail(&self, actor: &Actor, id: &ApprovalId) -> ApprovalDetail {
-        let permit = self.console.permit_approval::<act::ViewOperations>(actor, id).await.expect("a permit");
-        self.console.approval(&permit, id).await.expect("a request")
+        let permit = self.console.auth.permit_approval::<act::ViewOperations>(actor, id).await.expect("a permit");
+        self.console.operations.approval(&permit, id).await.expect("a request")
     }
 
     pub async fn state(&self, id: &ApprovalId) -> ApprovalState {
@@ -123,9 +126,10 @@ impl Two {
     }
 
     async fn ended(&self, id: &OperationId) -> OperationDetail {
-        let permit = self.console.permit::<act::ViewOperations>(&Actor::cli(), Scope::Global).await.expect("a permit");
+        let permit =
+            self.console.auth.permit::<act::ViewOperations>(&Actor::cli(), Scope::Global).await.expect("a permit");
         until_some(PATIENCE, "the operation ends", async || {
-            let detail = self.console.operation(&permit, id).await.expect("the operation");
+            let detail = self.console.operations.operation(&permit, id).await.expect("the operation");
             assert_ne!(detail.summary.state, OperationState::Stuck, "{}", detail.summary.reason);
             (!detail.summary.state.unfinished()).then_some(detail)
         })
@@ -201,13 +205,13 @@ async fn one_asks_another_approves_and_it_runs_as_theirs() {
 #[tokio::test]
 async fn a_program_is_no_second_person_and_neither_is_whoever_made_its_token() {
     let two = Two::raise().await;
-    let manage = two.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("a permit");
-    let bot = two.console.add_service_user(&manage, "bot", Role::Admin).await.expect("a program").id;
-    let permit = two.console.permit::<act::ManageOwnTokens>(&two.anna, Scope::Global).await.expect("a permit");
+    let manage = two.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("a permit");
+    let bot = two.console.auth.add_service_user(&manage, "bot", Role::Admin).await.expect("a program").id;
+    let permit = two.console.auth.permit::<act::ManageOwnTokens>(&two.anna, Scope::Global).await.expect("a permit");
     let wanted = CreateToken { destructive: true, owner: Some(bot), ..CreateToken::new("works", Role::Admin) };
-    let token = two.console.create_token(&permit, wanted).await.expect("a token").1;
+    let token = two.console.auth.create_token(&permit, wanted).await.expect("a token").1;
     let token = secrecy::ExposeSecret::expose_secret(&token).to_owned();
-    let program = two.console.actor_for_token(&token, "").await.expect("read").expect("known");
+    let program = two.console.auth.actor_for_token(&token, "").await.expect("read").expect("known");
 
     let id = two.asked(&two.bea).await;
     refused(two.approve(&program, &id).await, ProblemKind::Forbidden, "bot is a program");
@@ -242,10 +246,10 @@ async fn of_two_approvers_one_is_first_and_it_runs_once() {
 async fn a_plan_that_moved_is_not_approved_and_says_to_plan_anew() {
     let mut two = Two::raise().await;
     let id = two.asked(&two.anna).await;
-    let permit = two.console.permit_decision(&two.bea, &id).await.expect("a permit");
-    assert!(two.console.check_approval(&permit, &id).await.expect("checked").same);
+    let permit = two.console.auth.permit_decision(&two.bea, &id).await.expect("a permit");
+    assert!(two.console.operations.check_approval(&permit, &id).await.expect("checked").same);
     two.etcd.member_mut(0).kill();
-    assert!(!two.console.check_approval(&permit, &id).await.expect("checked").same);
+    assert!(!two.console.operations.check_approval(&permit, &id).await.expect("checked").same);
     let answer = two.approve(&two.bea, &id).await.expect("answered");
     assert!(matches!(answer, ApprovalOutcome::PlanChanged { .. }), "{answer:?}");
     assert_eq!((two.state(&id).await, two.operations().await), (ApprovalState::Open, 0));
@@ -254,22 +258,22 @@ async fn a_plan_that_moved_is_not_approved_and_says_to_plan_anew() {
 #[tokio::test]
 async fn whoever_asked_must_still_be_allowed_to() {
     let two = Two::raise().await;
-    let manage = two.console.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("a permit");
+    let manage = two.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("a permit");
     let dora = two.person("dora", Role::Operator).await;
     let (of_role, of_token) = (two.asked(&dora).await, two.token("dora", true).await);
-    two.console.set_role(&manage, &dora.user, Role::Viewer).await.expect("set");
+    two.console.auth.set_role(&manage, &dora.user, Role::Viewer).await.expect("set");
     refused(two.approve(&two.bea, &of_role).await, ProblemKind::Conflict, "dora may not do this");
     assert_eq!(two.kept(&of_role).await.state, ApprovalState::Void);
 
-    two.console.set_role(&manage, &dora.user, Role::Operator).await.expect("set");
+    two.console.auth.set_role(&manage, &dora.user, Role::Operator).await.expect("set");
     let by_token = two.asked(&of_token).await;
     let Via::Token { id: token, .. } = &of_token.via else { panic!("a token") };
-    let tokens = two.console.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("a permit");
-    two.console.revoke_token(&tokens, token).await.expect("revoked");
+    let tokens = two.console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("a permit");
+    two.console.auth.revoke_token(&tokens, token).await.expect("revoked");
     refused(two.approve(&two.bea, &by_token).await, ProblemKind::Conflict, "revoked");
 
     let of_gone = two.asked(&dora).await;
-    two.console.set_disabled(&manage, &dora.user, true).await.expect("disabled");
+    two.console.auth.set_disabled(&manage, &dora.user, true).await.expect("disabled");
     // Nobody has to press for lists to say so.
     until(PATIENCE, "it is void", async || two.kept(&of_gone).await.state == ApprovalState::Void).await;
     let trail = two.trail().await;
@@ -302,22 +306,22 @@ async fn a_request_is_rejected_by_another_and_withdrawn_by_its_maker() {
     let two = Two::raise().await;
     let (console, id) = (&two.console, two.asked(&two.anna).await);
     let (annas, beas) = (
-        console.permit_decision(&two.anna, &id).await.expect("a permit"),
-        console.permit_decision(&two.bea, &id).await.expect("a permit"),
+        console.auth.permit_decision(&two.anna, &id).await.expect("a permit"),
+        console.auth.permit_decision(&two.bea, &id).await.expect("a permit"),
     );
     let kind = |answer: Result<ApprovalRequest, CoreError>| Problem::from(answer.expect_err("refused")).kind;
-    assert_eq!(kind(console.reject(&annas, &id, "no").await), ProblemKind::Forbidden);
-    assert_eq!(kind(console.withdraw(&beas, &id).await), ProblemKind::Forbidden);
-    assert_eq!(kind(console.reject(&beas, &id, " ").await), ProblemKind::Invalid);
-    let rejected = console.reject(&beas, &id, "wrong prefix").await.expect("rejected");
+    assert_eq!(kind(console.operations.reject(&annas, &id, "no").await), ProblemKind::Forbidden);
+    assert_eq!(kind(console.operations.withdraw(&beas, &id).await), ProblemKind::Forbidden);
+    assert_eq!(kind(console.operations.reject(&beas, &id, " ").await), ProblemKind::Invalid);
+    let rejected = console.operations.reject(&beas, &id, "wrong prefix").await.expect("rejected");
     assert_eq!((rejected.state, rejected.decision.as_str()), (ApprovalState::Rejected, "wrong prefix"));
-    assert_eq!(kind(console.withdraw(&annas, &id).await), ProblemKind::Conflict);
+    assert_eq!(kind(console.operations.withdraw(&annas, &id).await), ProblemKind::Conflict);
     refused(two.approve(&two.bea, &id).await, ProblemKind::Conflict, "bea rejected this already");
     let second = two.asked(&two.anna).await;
-    assert_eq!(console.withdraw(&annas, &second).await.expect("withdrawn").state, ApprovalState::Withdrawn);
+    assert_eq!(console.operations.withdraw(&annas, &second).await.expect("withdrawn").state, ApprovalState::Withdrawn);
     let viewer = two.person("vera", Role::Viewer).await;
     assert!(two.detail(&viewer, &id).await.decisions.is_empty());
-    assert!(console.permit_decision(&viewer, &id).await.is_err());
+    assert!(console.auth.permit_decision(&viewer, &id).await.is_err());
     assert_eq!(two.operations().await, 0);
 }
 
@@ -339,8 +343,8 @@ async fn a_request_outlives_the_console_and_what_the_rule_does_not_cover_starts_
     two.etcd.client(0).canary_put(b"/b/x", b"x", CALL).await.expect("put");
     let copy = async |mode: &str| {
         let params = json!({"cluster": two.id, "from": two.id, "prefix": "/b/", "to_prefix": "/c/", "mode": mode});
-        let permit = two.console.permit_run(&two.anna, "copy_keys", &params).await.expect("a permit");
-        two.console.plan(&permit, PlanRequest { kind: "copy_keys".into(), params }).await.expect("a plan")
+        let permit = two.console.operations.permit_run(&two.anna, "copy_keys", &params).await.expect("a permit");
+        two.console.operations.plan(&permit, PlanRequest { kind: "copy_keys".into(), params }).await.expect("a plan")
     };
     assert!(copy("overwrite").await.second_person, "it may replace all that is there");
     let plan = copy("skip").await;

@@ -42,7 +42,12 @@ impl Stage {
         let stage = Self { etcd, console, id, _dir: dir };
         let view = stage.permit::<act::ViewClusters>(&Actor::cli(), stage.cluster()).await;
         until(PATIENCE, "the member is seen", async || {
-            stage.console.cluster(&view).await.is_ok_and(|view| view.members.iter().any(|member| member.healthy()))
+            stage
+                .console
+                .clusters
+                .cluster(&view)
+                .await
+                .is_ok_and(|view| view.members.iter().any(|member| member.healthy()))
         })
         .await;
         stage
@@ -67,7 +72,7 @@ impl Stage {
     }
 
     pub async fn permit<A: Act>(&self, actor: &Actor, scope: Scope) -> Permit<A> {
-        self.console.permit(actor, scope).await.expect("a permit")
+        self.console.auth.permit(actor, scope).await.expect("a permit")
     }
 
     pub async fn put(&self, key: &str, value: &str) {
@@ -88,7 +93,7 @@ impl Stage {
     /// Details of the rows of an action.
     pub async fn audit(&self, action: &str) -> Vec<String> {
         let permit = self.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await;
-        let page = self.console.audit_page(&permit, None, 200).await.expect("the trail");
+        let page = self.console.audit.audit_page(&permit, None, 200).await.expect("the trail");
         page.events.into_iter().filter(|event| event.action == action).map(|event| event.detail).collect()
     }
 }

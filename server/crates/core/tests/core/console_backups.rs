@@ -1,6 +1,6 @@
 //! Copies of the console's own database into real vaults: by button, by schedule, encrypted, kept as many as said, and told when they fail.
 
-use quorate_core::{Actor, Config, Console, Permit, act, clock::TestClock, vaults::NewVaultSecrets};
+use quorate_core::{Actor, Config, Console, Permit, act, backups::storage::NewVaultSecrets, clock::TestClock};
 use quorate_domain::{
     Problem, ProblemKind, Scope, Timestamp, VaultId,
     console_backup::{ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, NewConsoleSchedule},
@@ -40,29 +40,29 @@ impl Desk {
     }
 
     pub async fn view(&self) -> Permit<act::ViewSnapshots> {
-        self.console.permit(&Actor::cli(), Scope::Global).await.expect("permit")
+        self.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")
     }
 
     async fn manage(&self) -> Permit<act::ManageSnapshots> {
-        self.console.permit(&Actor::cli(), Scope::Global).await.expect("permit")
+        self.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")
     }
 
     async fn vault(&self) -> Vault {
-        self.console.vaults(&self.view().await).await.expect("vaults").remove(0)
+        self.console.backups.vaults(&self.view().await).await.expect("vaults").remove(0)
     }
 
     async fn copies(&self) -> ConsoleBackups {
-        self.console.console_backups(&self.view().await).await.expect("copies")
+        self.console.backups.console_backups(&self.view().await).await.expect("copies")
     }
 
     async fn copy(&self, vault: Option<&VaultId>) -> ConsoleBackup {
-        self.console.back_up_console(&self.manage().await, vault).await.expect("an end")
+        self.console.backups.back_up_console(&self.manage().await, vault).await.expect("an end")
     }
 
     async fn daily(&self, keep: u32) -> NewConsoleSchedule {
         let (vault, cron) = (self.vault().await.id, "0 3 * * *".into());
         let given = NewConsoleSchedule { vault, cron, time_zone: "UTC".into(), keep, enabled: true };
-        self.console.set_console_schedule(&self.manage().await, given.clone()).await.expect("a schedule");
+        self.console.backups.set_console_schedule(&self.manage().await, given.clone()).await.expect("a schedule");
         given
     }
 
@@ -125,7 +125,7 @@ async fn into_a_vault_that_encrypts_it_goes_encrypted_and_is_read_back() {
         recipient: Some(recipient),
     };
     let secrets = NewVaultSecrets { identity: Some(identity), ..NewVaultSecrets::default() };
-    let vault = desk.console.create_vault(&desk.manage().await, new, secrets).await.expect("a vault");
+    let vault = desk.console.backups.create_vault(&desk.manage().await, new, secrets).await.expect("a vault");
     let copy = desk.copy(Some(&vault.id)).await;
     assert_eq!((copy.state, copy.encrypted, copy.problem.as_str()), (SnapshotState::Good, true, ""));
     let bytes = fs::read(desk.dir.path().join("sealed").join(&copy.name)).expect("the file");
@@ -216,12 +216,13 @@ async fn nothing_is_copied_below_a_mount_point_and_no_older_copy_is_forgotten() 
 async fn a_vault_that_copies_go_to_neither_goes_nor_moves() {
     let desk = Desk::raise().await;
     let given = desk.daily(2).await;
-    let refused = desk.console.delete_vault(&desk.manage().await, &given.vault).await.map_err(Problem::from);
+    let refused = desk.console.backups.delete_vault(&desk.manage().await, &given.vault).await.map_err(Problem::from);
     assert_eq!(refused.expect_err("it is needed").kind, ProblemKind::Conflict);
     desk.copy(None).await;
     let place = VaultPlace::Local { directory: desk.dir.path().join("other").display().to_string() };
     let new = NewVault { name: "local".into(), place, budget: None, recipient: None };
-    let moved = desk.console.edit_vault(&desk.manage().await, &given.vault, new, NewVaultSecrets::default()).await;
+    let moved =
+        desk.console.backups.edit_vault(&desk.manage().await, &given.vault, new, NewVaultSecrets::default()).await;
     assert_eq!(moved.map_err(Problem::from).expect_err("it holds copies").kind, ProblemKind::Conflict);
     desk.console.stop().await;
 }
@@ -231,7 +232,8 @@ async fn what_cannot_be_right_of_a_schedule_is_told_at_its_field() {
     let desk = Desk::raise().await;
     let vault = desk.vault().await.id;
     let bad = NewConsoleSchedule { vault, cron: "often".into(), time_zone: "Atlantis".into(), keep: 0, enabled: true };
-    let refused = desk.console.set_console_schedule(&desk.manage().await, bad.clone()).await.map_err(Problem::from);
+    let refused =
+        desk.console.backups.set_console_schedule(&desk.manage().await, bad.clone()).await.map_err(Problem::from);
     let fields: Vec<String> = refused.expect_err("refused").fields.into_iter().map(|error| error.field).collect();
     assert_eq!(fields, ["time_zone", "cron", "keep"]);
     let nowhere = NewConsoleSchedule {
@@ -241,7 +243,7 @@ async fn what_cannot_be_right_of_a_schedule_is_told_at_its_field() {
         keep: 1,
         ..bad
     };
-    let refused = desk.console.set_console_schedule(&desk.manage().await, nowhere).await.map_err(Problem::from);
+    let refused = desk.console.backups.set_console_schedule(&desk.manage().await, nowhere).await.map_err(Problem::from);
     assert!(refused.expect_err("refused").message_for("vault").is_some());
     assert_eq!(desk.copies().await.schedule, None);
     desk.console.stop().await;

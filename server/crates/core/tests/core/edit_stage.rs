@@ -40,16 +40,16 @@ impl Stage {
 
     pub async fn permit<A: Act>(&self, key: &str) -> Permit<A> {
         let scope = Scope::Keys(self.cluster.clone(), key.as_bytes().to_vec());
-        self.console.permit(&Actor::cli(), scope).await.expect("permit")
+        self.console.auth.permit(&Actor::cli(), scope).await.expect("permit")
     }
 
     pub async fn all<A: Act>(&self) -> Permit<A> {
-        self.console.permit(&Actor::cli(), Scope::Cluster(self.cluster.clone())).await.expect("permit")
+        self.console.auth.permit(&Actor::cli(), Scope::Cluster(self.cluster.clone())).await.expect("permit")
     }
 
     pub async fn put(&self, put: &PutKey) -> Result<EditAnswer, CoreError> {
         let permit = self.permit(&String::from_utf8_lossy(&put.key.0)).await;
-        self.console.put_key(&permit, put).await
+        self.console.keys.put_key(&permit, put).await
     }
 
     /// Writes and must succeed; the revision.
@@ -62,11 +62,11 @@ impl Stage {
 
     pub async fn delete(&self, key: &str, seen: u64) -> EditAnswer {
         let delete = DeleteKey { key: Key::raw(key), seen: Wide(seen) };
-        self.console.delete_key(&self.permit(key).await, &delete).await.expect("delete")
+        self.console.keys.delete_key(&self.permit(key).await, &delete).await.expect("delete")
     }
 
     pub async fn undo(&self, id: &KeyUndoId) -> Result<EditAnswer, CoreError> {
-        self.console.undo_edit(&self.all().await, id).await
+        self.console.keys.undo_edit(&self.all().await, id).await
     }
 
     pub async fn there(&self, key: &str) -> Option<Pair> {
@@ -83,7 +83,7 @@ impl Stage {
     }
 
     pub async fn history_of(&self, key: &str, query: HistoryQuery) -> HistoryPage {
-        self.console.key_history(&self.permit(key).await, &query).await.expect("history")
+        self.console.keys.key_history(&self.permit(key).await, &query).await.expect("history")
     }
 
     /// `action|outcome|object|detail`, oldest first.

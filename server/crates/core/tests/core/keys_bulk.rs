@@ -19,7 +19,7 @@ use quorate_testkit::etcd::CALL;
 async fn exported(stage: &Stage, prefix: &str, format: FileFormat, reveal: bool) -> (Vec<u8>, u64, u64) {
     let permit = stage.permit::<act::ReadValues>(&Actor::cli(), stage.keys(prefix)).await;
     let query = ExportQuery { prefix: Key::raw(prefix), exact: false, revision: None, format, reveal };
-    let export = stage.console.export_keys(&permit, &query).await.expect("an export");
+    let export = stage.console.keys.export_keys(&permit, &query).await.expect("an export");
     let parts: Vec<Vec<u8>> = export.parts.map(|part| part.expect("whole")).collect().await;
     (parts.concat(), export.keys.0, export.left_out.0)
 }
@@ -67,22 +67,24 @@ async fn a_file_is_kept_looked_through_and_one_with_a_broken_line_is_not() {
     let all = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let keep = async |text: &str| {
         let body = futures::stream::iter(text.as_bytes().chunks(7).map(Ok::<_, std::io::Error>));
-        stage.console.keep_key_file(&all, "keys.ndjson", None, body).await
+        stage.console.keys.keep_key_file(&all, "keys.ndjson", None, body).await
     };
     let line = |key: &str, value: &str| format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n");
     let good = [line("/new", "1"), line("/same", "same"), line("/there", "2"), line("", "x")].concat();
     let file = keep(&good).await.expect("kept");
     assert_eq!((file.keys, file.why.as_str()), (Wide(4), "uploaded"));
-    let preview = async |mode| stage.console.preview_import(&all, &file.id, &whole(mode)).await.expect("a preview");
+    let preview =
+        async |mode| stage.console.keys.preview_import(&all, &file.id, &whole(mode)).await.expect("a preview");
     let told = preview(ImportMode::Overwrite).await;
     assert_eq!((told.adds.0, told.changes.0, told.same.0, told.skipped.0), (1, 1, 1, 0));
     assert!(told.problems.len() == 1 && told.problems[0].0 == Wide(4), "{:?}", told.problems);
     let skipped = preview(ImportMode::Skip).await;
     assert_eq!((skipped.changes.0, skipped.skipped.0, skipped.sample[1].what), (0, 1, ImportWhat::Skip));
     let key = async |key: &str| stage.permit::<act::ReadValues>(&Actor::cli(), stage.keys(key)).await;
-    let diff = stage.console.import_diff(&key("/there").await, &file.id, &Key::raw("/there")).await.expect("a diff");
+    let diff =
+        stage.console.keys.import_diff(&key("/there").await, &file.id, &Key::raw("/there")).await.expect("a diff");
     assert_eq!(lines_of(&diff), ["old", "2"]);
-    let missing = stage.console.import_diff(&key("/nowhere").await, &file.id, &Key::raw("/nowhere")).await;
+    let missing = stage.console.keys.import_diff(&key("/nowhere").await, &file.id, &Key::raw("/nowhere")).await;
     assert_eq!(missing.err().map(|error| Problem::from(error).kind), Some(ProblemKind::NotFound));
 
     let lines: String = (1..=20).map(|n| line(&format!("/{n}"), "secret")).collect();
@@ -93,7 +95,7 @@ async fn a_file_is_kept_looked_through_and_one_with_a_broken_line_is_not() {
     let twice = Problem::from(keep(&[line("/a", "1"), line("/a", "2")].concat()).await.expect_err("refused"));
     assert!(twice.message_for("file").is_some_and(|said| said.starts_with("Line 2: the key /a ")));
     assert!(keep("").await.is_err());
-    assert_eq!(stage.console.key_files(&all).await.expect("files"), [file], "nothing of a refused file stays");
+    assert_eq!(stage.console.keys.key_files(&all).await.expect("files"), [file], "nothing of a refused file stays");
 }
 
 #[tokio::test]
@@ -106,9 +108,9 @@ async fn a_large_file_is_looked_through_a_part_at_a_time_and_its_keys_are_named_
     let value = "x".repeat(20 << 10);
     let record = |n: u64| format!("{}{{\"key\":\"/{n:03}\",\"value\":\"{value}\"}}", if n == 0 { "[" } else { "," });
     let body = futures::stream::iter((0..KEYS).map(record).chain(["]".to_owned()]).map(Ok::<_, std::io::Error>));
-    let file = stage.console.keep_key_file(&all, "f.json", None, body).await.expect("kept");
+    let file = stage.console.keys.keep_key_file(&all, "f.json", None, body).await.expect("kept");
     let ask =
-        async |query: PreviewQuery| stage.console.preview_import(&all, &file.id, &query).await.expect("a preview");
+        async |query: PreviewQuery| stage.console.keys.preview_import(&all, &file.id, &query).await.expect("a preview");
     let (mut query, mut answers, mut sums) = (whole(ImportMode::Skip), 0, (0, 0, 0));
     let (mut names, mut rest) = (Vec::new(), None);
     loop {
@@ -141,10 +143,11 @@ async fn what_is_wrong_is_told_with_the_line_of_the_file_that_was_brought() {
     let all = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let keep = async |text: String| {
         let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-        stage.console.keep_key_file(&all, "f", None, body).await.expect("kept")
+        stage.console.keys.keep_key_file(&all, "f", None, body).await.expect("kept")
     };
     let problems = async |file: &KeyFile| {
-        let told = stage.console.preview_import(&all, &file.id, &whole(ImportMode::Skip)).await.expect("a preview");
+        let told =
+            stage.console.keys.preview_import(&all, &file.id, &whole(ImportMode::Skip)).await.expect("a preview");
         told.problems.into_iter().map(|(line, why)| (line.0, why)).collect::<Vec<_>>()
     };
     // Empty lines and a document of several lines a record: the record's number is another one than its line's.
@@ -166,10 +169,10 @@ async fn a_kept_file_is_taken_away_without_what_is_masked_and_dropped() {
     let text = "[{\"key\":\"/registry/secrets/x\",\"value\":\"s\"},{\"key\":\"/app/a\",\"value\":\"y\"},\
                 {\"key\":\"/other/b\",\"value\":\"z\"}]";
     let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-    let file = stage.console.keep_key_file(&all, "f.json", None, body).await.expect("kept");
+    let file = stage.console.keys.keep_key_file(&all, "f.json", None, body).await.expect("kept");
     let taken = async |actor: &Actor, reveal| {
         let permit = stage.permit::<act::ReadValues>(actor, stage.cluster()).await;
-        let download = stage.console.download_key_file(&permit, &file.id, reveal).await.expect("a file");
+        let download = stage.console.keys.download_key_file(&permit, &file.id, reveal).await.expect("a file");
         let (keys, left_out) = (download.keys.0, download.left_out.0);
         let parts: Vec<Vec<u8>> = download.parts.map(|part| part.expect("whole")).collect().await;
         let names: Vec<String> = records(&parts.concat(), FileFormat::Ndjson)
@@ -189,14 +192,14 @@ async fn a_kept_file_is_taken_away_without_what_is_masked_and_dropped() {
 
     let secret = Key::raw("/registry/secrets/x");
     let permit = stage.permit::<act::ReadValues>(&Actor::cli(), stage.keys("/registry/secrets/x")).await;
-    let refused = stage.console.import_diff(&permit, &file.id, &secret).await.err().map(Problem::from);
+    let refused = stage.console.keys.import_diff(&permit, &file.id, &secret).await.err().map(Problem::from);
     assert_eq!(refused.map(|problem| problem.kind), Some(ProblemKind::Forbidden), "what is masked is not compared");
 
     let hers = stage.permit::<act::WriteKeys>(&anna, stage.cluster()).await;
-    let refused = stage.console.drop_key_file(&hers, &file.id).await.err().map(|error| Problem::from(error).kind);
+    let refused = stage.console.keys.drop_key_file(&hers, &file.id).await.err().map(|error| Problem::from(error).kind);
     assert_eq!(refused, Some(ProblemKind::Forbidden), "it has keys that she may not write");
-    stage.console.drop_key_file(&all, &file.id).await.expect("dropped");
-    assert!(stage.console.key_files(&all).await.expect("files").is_empty());
+    stage.console.keys.drop_key_file(&all, &file.id).await.expect("dropped");
+    assert!(stage.console.keys.key_files(&all).await.expect("files").is_empty());
     assert_eq!(stage.audit("key.drop_file").await.len(), 1);
 }
 
@@ -207,19 +210,19 @@ async fn uploaded_files_make_room_for_others_and_what_never_fits_is_refused() {
     let keep = async |length: usize| {
         let text = format!("{{\"key\":\"/a\",\"value\":\"{}\"}}", "x".repeat(length));
         let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-        stage.console.keep_key_file(&all, "f", None, body).await
+        stage.console.keys.keep_key_file(&all, "f", None, body).await
     };
     let first = keep(30).await.expect("kept");
-    assert_eq!(stage.console.key_files(&all).await.expect("files"), [first]);
+    assert_eq!(stage.console.keys.key_files(&all).await.expect("files"), [first]);
     let second = keep(30).await.expect("kept");
     assert_eq!(
-        stage.console.key_files(&all).await.expect("files"),
+        stage.console.keys.key_files(&all).await.expect("files"),
         std::slice::from_ref(&second),
         "the first made room"
     );
     let refused = Problem::from(keep(100).await.expect_err("refused"));
     assert_eq!(refused.kind, ProblemKind::Conflict, "{refused:?}");
-    assert_eq!(stage.console.key_files(&all).await.expect("files"), [second], "and none goes in vain");
+    assert_eq!(stage.console.keys.key_files(&all).await.expect("files"), [second], "and none goes in vain");
 }
 
 #[tokio::test]
@@ -229,14 +232,15 @@ async fn a_preview_says_nothing_of_keys_that_its_reader_may_not_write() {
     let all = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let text = "{\"key\":\"/other/secret-name\",\"value\":\"y\"}\n{\"key\":\"/app/a\",\"value\":\"y\"}\n";
     let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-    let file = stage.console.keep_key_file(&all, "f", Some(FileFormat::Ndjson), body).await.expect("kept");
+    let file = stage.console.keys.keep_key_file(&all, "f", Some(FileFormat::Ndjson), body).await.expect("kept");
     let rule = KeyRule { cluster: None, prefix: Key::raw("/app/"), read: true, write: true, delete: false };
     let anna = Stage::somebody(Role::Operator, vec![rule]);
     let mine = stage.permit::<act::WriteKeys>(&anna, stage.cluster()).await;
-    let told = stage.console.preview_import(&mine, &file.id, &whole(ImportMode::Overwrite)).await.expect("a preview");
+    let told =
+        stage.console.keys.preview_import(&mine, &file.id, &whole(ImportMode::Overwrite)).await.expect("a preview");
     assert_eq!((told.adds.0, told.changes.0, told.problems.len()), (1, 0, 1));
     assert!(!format!("{told:?}").contains("secret-name"), "{told:?}");
-    let refused = stage.console.permit::<act::ReadValues>(&anna, stage.keys("")).await.err().map(Problem::from);
+    let refused = stage.console.auth.permit::<act::ReadValues>(&anna, stage.keys("")).await.err().map(Problem::from);
     assert!(refused.is_some_and(|problem| problem.kind == ProblemKind::Forbidden), "an export of all takes all");
 }
 
@@ -255,7 +259,7 @@ async fn two_revisions_and_two_prefixes_are_compared_key_by_key() {
         let (_, prefix) = query.there(stage.id());
         let scope = Scope::Keys(stage.id().clone(), prefix.0.clone());
         let there = stage.permit::<act::ReadValues>(&Actor::cli(), scope).await;
-        stage.console.compare_keys(&here, &there, query).await.expect("compared")
+        stage.console.keys.compare_keys(&here, &there, query).await.expect("compared")
     };
     let prefix = Key::raw("/one/");
     let past = CompareQuery { prefix: prefix.clone(), other_revision: Some(Wide(then)), ..CompareQuery::default() };
@@ -271,12 +275,12 @@ async fn two_revisions_and_two_prefixes_are_compared_key_by_key() {
         ..CompareValueQuery::default()
     };
     let permit = stage.permit::<act::ReadValues>(&Actor::cli(), stage.keys("/one/0000")).await;
-    let diff = stage.console.compare_values(&permit, &permit, &value).await.expect("a diff");
+    let diff = stage.console.keys.compare_values(&permit, &permit, &value).await.expect("a diff");
     assert_eq!(lines_of(&diff), ["x", "changed"]);
 
     let masked = CompareValueQuery { key: Key::raw("/registry/secrets/x"), ..CompareValueQuery::default() };
     let permit = stage.permit::<act::ReadValues>(&Actor::cli(), stage.keys("/registry/secrets/x")).await;
-    let refused = stage.console.compare_values(&permit, &permit, &masked).await.err().map(Problem::from);
+    let refused = stage.console.keys.compare_values(&permit, &permit, &masked).await.err().map(Problem::from);
     assert_eq!(refused.map(|problem| problem.kind), Some(ProblemKind::Forbidden), "what is masked is not compared");
 
     let mut query = CompareQuery { prefix, other_prefix: Some(Key::raw("/two/")), ..CompareQuery::default() };

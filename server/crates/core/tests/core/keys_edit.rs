@@ -31,7 +31,7 @@ async fn of_two_editors_the_slower_one_is_shown_what_the_other_wrote() {
     assert_eq!(theirs(lost), std::str::from_utf8(&won).ok());
     assert!(done.undo.is_some() && lost.undo.is_none());
     assert_eq!(
-        stage.console.key_undos(&stage.all().await).await.expect("undos").len(),
+        stage.console.keys.key_undos(&stage.all().await).await.expect("undos").len(),
         1,
         "a lost change keeps nothing"
     );
@@ -76,7 +76,7 @@ async fn every_row_of_a_key_says_cluster_and_key_the_same_way_and_hashed_where_t
         let before = stage.audit().await.len();
         stage.write(secret, "hidden").await;
         let query = ValueQuery { key: Key::raw(secret), revision: None, form: None, all: false, reveal: true };
-        stage.console.value(&stage.permit(secret).await, &query).await.expect("revealed");
+        stage.console.keys.value(&stage.permit(secret).await, &query).await.expect("revealed");
         let query = ExportQuery {
             prefix: Key::raw(secret),
             format: FileFormat::Ndjson,
@@ -84,9 +84,9 @@ async fn every_row_of_a_key_says_cluster_and_key_the_same_way_and_hashed_where_t
             reveal: false,
             exact: false,
         };
-        stage.console.export_keys(&stage.permit(secret).await, &query).await.expect("exported");
+        stage.console.keys.export_keys(&stage.permit(secret).await, &query).await.expect("exported");
         let scope = Scope::Keys(stage.cluster.clone(), secret.into());
-        stage.console.permit::<act::ReadValues>(&viewer, scope).await.expect_err("not a viewer's");
+        stage.console.auth.permit::<act::ReadValues>(&viewer, scope).await.expect_err("not a viewer's");
         stage.audit().await.split_off(before)
     };
     let objects = |rows: &[String]| -> Vec<(String, String)> {
@@ -100,7 +100,7 @@ async fn every_row_of_a_key_says_cluster_and_key_the_same_way_and_hashed_where_t
     assert_eq!(objects(&rows_of_all().await), told("orders /registry/secrets/a"));
 
     let settings = KeySettings { hash_in_audit: true, ..KeySettings::default() };
-    stage.console.set_key_settings(&stage.all().await, &settings).await.expect("set");
+    stage.console.keys.set_key_settings(&stage.all().await, &settings).await.expect("set");
     let rows = rows_of_all().await;
     let hash = "77e737874e8bd6177f0d7ca97107d5151729f7ad057e531a77c4956a0c44671c";
     assert_eq!(objects(&rows), told(&format!("orders sha256:{hash}")));
@@ -114,7 +114,7 @@ async fn awkward_values_and_keys_are_written_as_they_are_and_too_large_ones_refu
     stage.write("/large", &large).await;
     let again = stage.write("/large", "small").await;
     assert!(again > 0);
-    let undo = stage.console.key_undos(&stage.all().await).await.expect("undos").remove(0);
+    let undo = stage.console.keys.key_undos(&stage.all().await).await.expect("undos").remove(0);
     stage.undo(&undo.id).await.expect("undone");
     assert_eq!(stage.value("/large").await.map(|v| v.len()), Some(large.len()), "all of it came back");
     stage.write("/empty", "").await;
@@ -143,7 +143,8 @@ async fn a_packed_value_that_is_saved_as_it_was_read_keeps_every_byte() {
     stage.put(&PutKey { encoding: Encoding::Base64, ..put("/app/mode", 0, packed) }).await.expect("made");
     let stored = stage.there("/app/mode").await.expect("there");
     let query = |form| ValueQuery { key: Key::raw("/app/mode"), revision: None, form, all: true, reveal: false };
-    let read = async |form| stage.console.value(&stage.permit("/app/mode").await, &query(form)).await.expect("read");
+    let read =
+        async |form| stage.console.keys.value(&stage.permit("/app/mode").await, &query(form)).await.expect("read");
     let shown = read(None).await;
     assert!(shown.gzip && !shown.is_text && shown.text.contains("\"mode\": \"fast\""), "{shown:?}");
     let edited = read(Some(Form::Base64)).await;
@@ -158,7 +159,7 @@ async fn a_packed_value_that_is_saved_as_it_was_read_keeps_every_byte() {
 async fn a_lease_is_kept_set_or_dropped_and_one_that_ended_is_told() {
     let stage = Stage::open(1).await;
     let grant = |ttl| GrantLease { ttl };
-    let lease = stage.console.grant_lease(&stage.all().await, &grant(600)).await.expect("lease");
+    let lease = stage.console.keys.grant_lease(&stage.all().await, &grant(600)).await.expect("lease");
     let set = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/a", 0, "1") };
     let first = stage.put(&set).await.expect("set").revision.0;
     let kept = stage.put(&put("/a", first, "2")).await.expect("kept").revision.0;
@@ -173,60 +174,60 @@ async fn a_lease_is_kept_set_or_dropped_and_one_that_ended_is_told() {
     let seen = again.mod_revision.cast_unsigned();
     let deleted = stage.delete("/a", seen).await;
     let back = stage.undo(&deleted.undo.expect("undo")).await.expect("undone").revision.0;
-    let shown = stage.console.lease(&stage.all().await, lease.id).await.expect("lease");
+    let shown = stage.console.keys.lease(&stage.all().await, lease.id).await.expect("lease");
     assert_eq!((shown.keys, shown.key_count, shown.granted), (vec![Key::raw("/a")], Some(1), 600));
-    let listed = stage.console.leases(&stage.all().await, None, 0).await.expect("leases");
+    let listed = stage.console.keys.leases(&stage.all().await, None, 0).await.expect("leases");
     assert_eq!((listed.next, listed.all), (None, Wide(1)));
     assert_eq!(listed.leases.iter().map(|l| (l.id, l.key_count)).collect::<Vec<_>>(), [(lease.id, Some(1))]);
-    assert_eq!(stage.console.keep_lease_alive(&stage.all().await, lease.id).await.expect("alive").id, lease.id);
+    assert_eq!(stage.console.keys.keep_lease_alive(&stage.all().await, lease.id).await.expect("alive").id, lease.id);
 
-    stage.console.revoke_lease(&stage.all().await, lease.id).await.expect("revoked");
+    stage.console.keys.revoke_lease(&stage.all().await, lease.id).await.expect("revoked");
     let late = stage.put(&put("/a", back, "4")).await.expect("late");
     assert_eq!((late.outcome, late.theirs.is_none()), (EditOutcome::Lost, true), "the key went with its lease");
     let gone = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/b", 0, "1") };
     assert!(problem(stage.put(&gone).await).message_for("lease_id").is_some());
     let rows = stage.audit().await;
     assert!(rows.iter().any(|r| r.starts_with("lease.revoke|Ok|") && r.contains("1 key goes with it")), "{rows:?}");
-    let ended = stage.console.keep_lease_alive(&stage.all().await, lease.id).await.map_err(Problem::from);
+    let ended = stage.console.keys.keep_lease_alive(&stage.all().await, lease.id).await.map_err(Problem::from);
     assert_eq!(ended.expect_err("ended").kind, ProblemKind::NotFound);
     for ttl in [0, -5, 9_000_000_001] {
-        let refused = stage.console.grant_lease(&stage.all().await, &grant(ttl)).await.map_err(Problem::from);
+        let refused = stage.console.keys.grant_lease(&stage.all().await, &grant(ttl)).await.map_err(Problem::from);
         assert!(refused.expect_err("no such ttl").message_for("ttl").is_some());
     }
-    let never = stage.console.lease(&stage.all().await, LeaseId(5)).await.map_err(Problem::from);
+    let never = stage.console.keys.lease(&stage.all().await, LeaseId(5)).await.map_err(Problem::from);
     assert_eq!(never.expect_err("never was").kind, ProblemKind::NotFound);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_goes_with_a_lease_is_kept_before_and_named_in_the_trail() {
     let stage = Stage::open(1).await;
-    let lease = stage.console.grant_lease(&stage.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
+    let lease = stage.console.keys.grant_lease(&stage.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
     for (key, value) in [("/session/b", "of b"), ("/session/a", "of a")] {
         let attached = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put(key, 0, value) };
         stage.put(&attached).await.expect("attached");
     }
-    stage.console.revoke_lease(&stage.all().await, lease).await.expect("revoked");
+    stage.console.keys.revoke_lease(&stage.all().await, lease).await.expect("revoked");
     assert_eq!(stage.value("/session/a").await, None);
-    let files = stage.console.key_files(&stage.all().await).await.expect("files");
+    let files = stage.console.keys.key_files(&stage.all().await).await.expect("files");
     assert_eq!(files.iter().map(|file| file.keys).collect::<Vec<_>>(), [Wide(2)]);
     let id = &files[0].id;
     let told = format!("lease.revoke|Ok|orders|lease {lease}, 2 keys go with it, kept as {id}: /session/a, /session/b");
     let rows = stage.audit().await;
     assert!(rows.contains(&told), "{rows:?}");
-    let file = stage.console.download_key_file(&stage.all().await, id, false).await.expect("a file");
+    let file = stage.console.keys.download_key_file(&stage.all().await, id, false).await.expect("a file");
     let parts: Vec<Vec<u8>> = file.parts.map(|part| part.expect("whole")).collect().await;
     let text = String::from_utf8(parts.concat()).expect("text");
     assert!(text.contains("of a") && text.contains("of b"), "{text}");
 
     // Without keys there is nothing to keep, and where there is no room for them they stay.
-    let empty = stage.console.grant_lease(&stage.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
-    stage.console.revoke_lease(&stage.all().await, empty).await.expect("revoked");
-    assert_eq!(stage.console.key_files(&stage.all().await).await.expect("files").len(), 1);
+    let empty = stage.console.keys.grant_lease(&stage.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
+    stage.console.keys.revoke_lease(&stage.all().await, empty).await.expect("revoked");
+    assert_eq!(stage.console.keys.key_files(&stage.all().await).await.expect("files").len(), 1);
     let full = Stage::over(EtcdCluster::start(1).await, |config| config.key_files_bytes = 10).await;
-    let lease = full.console.grant_lease(&full.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
+    let lease = full.console.keys.grant_lease(&full.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
     let attached = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put("/session/a", 0, "of a") };
     full.put(&attached).await.expect("attached");
-    let refused = full.console.revoke_lease(&full.all().await, lease).await.expect_err("no room");
+    let refused = full.console.keys.revoke_lease(&full.all().await, lease).await.expect_err("no room");
     assert_eq!(Problem::from(refused).kind, ProblemKind::Conflict);
     assert!(full.value("/session/a").await.is_some());
 }
@@ -238,19 +239,23 @@ async fn a_key_is_renamed_or_copied_in_one_step_and_never_onto_another() {
     stage.write("/taken", "2").await;
     let mv = |to: &str, seen, keep| MoveKey { from: Key::raw("/a"), seen: Wide(seen), to: Key::raw(to), keep };
     let rename = MovePermit::Rename(stage.permit("/a").await);
-    let taken = stage.console.move_key(&rename, &stage.permit("/taken").await, &mv("/taken", first, false)).await;
+    let taken = stage.console.keys.move_key(&rename, &stage.permit("/taken").await, &mv("/taken", first, false)).await;
     assert!(problem(taken).message_for("to").is_some());
     let copy = MovePermit::Copy(stage.permit("/a").await);
     let copied =
-        stage.console.move_key(&copy, &stage.permit("/b").await, &mv("/b", first, true)).await.expect("copied");
+        stage.console.keys.move_key(&copy, &stage.permit("/b").await, &mv("/b", first, true)).await.expect("copied");
     assert!(copied.outcome == EditOutcome::Done && copied.undo.is_none());
-    let renamed =
-        stage.console.move_key(&rename, &stage.permit("/c").await, &mv("/c", first, false)).await.expect("renamed");
+    let renamed = stage
+        .console
+        .keys
+        .move_key(&rename, &stage.permit("/c").await, &mv("/c", first, false))
+        .await
+        .expect("renamed");
     assert_eq!((stage.value("/a").await, stage.value("/c").await), (None, Some(b"1".to_vec())));
     assert!(renamed.note.contains("the new one stays"), "{}", renamed.note);
     stage.undo(&renamed.undo.expect("undo")).await.expect("undone");
     assert_eq!((stage.value("/a").await, stage.value("/c").await), (Some(b"1".to_vec()), Some(b"1".to_vec())));
-    let mixed = stage.console.move_key(&copy, &stage.permit("/d").await, &mv("/d", first, false)).await;
+    let mixed = stage.console.keys.move_key(&copy, &stage.permit("/d").await, &mv("/d", first, false)).await;
     assert_eq!(problem(mixed).kind, ProblemKind::Internal, "a permit to copy renames nothing");
     let said = format!("key.move|Ok|orders /a|revision {}; renamed to /c", renamed.revision.0);
     assert!(stage.audit().await.contains(&said));
@@ -267,11 +272,12 @@ async fn a_value_goes_only_where_its_mover_may_read_it_and_stays_masked() {
     let rights = Rights { key_rules: rules, ..Rights::of(Role::Operator) };
     let anna = Actor { rights, ..Actor::cli() };
     let scope = |key: &str| Scope::Keys(stage.cluster.clone(), key.as_bytes().to_vec());
-    let from = MovePermit::Rename(stage.console.permit(&anna, scope("/blind/a")).await.expect("she may delete it"));
-    let to = stage.console.permit(&anna, scope("/open/a")).await.expect("she may write it");
+    let from =
+        MovePermit::Rename(stage.console.auth.permit(&anna, scope("/blind/a")).await.expect("she may delete it"));
+    let to = stage.console.auth.permit(&anna, scope("/open/a")).await.expect("she may write it");
     let mv =
         |from: &str, seen, to: &str, keep| MoveKey { from: Key::raw(from), seen: Wide(seen), to: Key::raw(to), keep };
-    let refused = stage.console.move_key(&from, &to, &mv("/blind/a", blind, "/open/a", false)).await;
+    let refused = stage.console.keys.move_key(&from, &to, &mv("/blind/a", blind, "/open/a", false)).await;
     assert_eq!(problem(refused).kind, ProblemKind::Forbidden);
     assert_eq!(stage.value("/open/a").await, None);
     assert!(stage.audit().await.iter().any(|row| row.starts_with("key.move|Denied|")));
@@ -283,11 +289,11 @@ async fn a_value_goes_only_where_its_mover_may_read_it_and_stays_masked() {
             false => MovePermit::Rename(stage.permit(masked).await),
         };
         let to = stage.permit("/open/b").await;
-        let shown = stage.console.move_key(&from, &to, &mv(masked, secret, "/open/b", keep)).await;
+        let shown = stage.console.keys.move_key(&from, &to, &mv(masked, secret, "/open/b", keep)).await;
         assert!(problem(shown).message_for("to").is_some_and(|why| why.contains("masked")));
     }
     let (from, other) = (MovePermit::Rename(stage.permit(masked).await), "/registry/secrets/b");
     let to = stage.permit(other).await;
-    let moved = stage.console.move_key(&from, &to, &mv(masked, secret, other, false)).await.expect("still masked");
+    let moved = stage.console.keys.move_key(&from, &to, &mv(masked, secret, other, false)).await.expect("still masked");
     assert_eq!(moved.outcome, EditOutcome::Done);
 }

@@ -53,10 +53,10 @@ async fn the_history_goes_back_over_deletions_to_the_compaction() {
     let page = stage.history("/a", None, 3).await;
     assert_eq!(page.changes.iter().map(|c| c.revision.0).collect::<Vec<_>>(), [gone, revisions[4], revisions[3]]);
     let restore = RestoreKey { key: Key::raw("/a"), revision: Wide(revisions[1]), seen: Wide(0) };
-    let restored = stage.console.restore_key(&stage.permit("/a").await, &restore).await.expect("restored");
+    let restored = stage.console.keys.restore_key(&stage.permit("/a").await, &restore).await.expect("restored");
     assert_eq!((restored.outcome, stage.value("/a").await), (EditOutcome::Done, Some(b"2".to_vec())));
     let absent = RestoreKey { revision: Wide(gone), seen: restored.revision, ..restore.clone() };
-    let absent = stage.console.restore_key(&stage.permit("/a").await, &absent).await;
+    let absent = stage.console.keys.restore_key(&stage.permit("/a").await, &absent).await;
     assert!(problem(absent).message_for("revision").is_some());
 
     stage.compact(revisions[4]).await;
@@ -102,12 +102,12 @@ async fn a_masked_key_has_a_history_without_text_until_it_is_revealed_which_is_a
     assert!(page.changes.iter().all(|c| c.text.is_empty() && c.before.as_deref().is_none_or(str::is_empty)));
     let permit = stage.permit(key).await;
     let diff = |reveal| DiffQuery { key: Key::raw(key), from: Wide(first), to: None, reveal };
-    let refused = stage.console.value_diff(&permit, &diff(false)).await.expect_err("masked");
+    let refused = stage.console.keys.value_diff(&permit, &diff(false)).await.expect_err("masked");
     assert_eq!(Problem::from(refused).kind, ProblemKind::Forbidden);
     let revealed = async || stage.audit().await.iter().filter(|row| row.starts_with("key.reveal|Ok|")).count();
     assert_eq!(revealed().await, 0);
 
-    let difference = stage.console.value_diff(&permit, &diff(true)).await.expect("revealed");
+    let difference = stage.console.keys.value_diff(&permit, &diff(true)).await.expect("revealed");
     assert_eq!(difference.lines.iter().filter(|line| ["hidden", "words"].contains(&line.text.as_str())).count(), 2);
     assert_eq!(revealed().await, 1);
     let page = stage.history_of(key, HistoryQuery { reveal: true, ..newest(key) }).await;
@@ -116,8 +116,8 @@ async fn a_masked_key_has_a_history_without_text_until_it_is_revealed_which_is_a
 }
 
 async fn tab(stage: &Stage) -> LiveSubscription {
-    let clusters = stage.console.permit(&Actor::cli(), Scope::Global).await.expect("permit");
-    stage.console.live(&clusters, CancellationToken::new()).expect("a tab")
+    let clusters = stage.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
+    stage.console.clusters.subscribe(&clusters, CancellationToken::new()).expect("a tab")
 }
 
 /// What a tab is told of keys next.
@@ -137,7 +137,7 @@ async fn news(tab: &mut LiveSubscription) -> KeyNews {
 async fn a_tab_hears_of_changes_below_its_prefix_and_of_those_while_etcd_was_away() {
     let mut stage = Stage::open(1).await;
     let mut tab = tab(&stage).await;
-    stage.console.follow_keys(&stage.permit("/a/").await, &mut tab).await.expect("follows");
+    stage.console.keys.follow_keys(&stage.permit("/a/").await, &mut tab).await.expect("follows");
     let begun = news(&mut tab).await;
     assert_eq!((begun.prefix, begun.changes.len(), begun.problem.as_str()), (Key::raw("/a/"), 0, ""));
     stage.write("/b/", "not for it").await;
@@ -170,7 +170,7 @@ async fn a_tab_hears_of_changes_below_its_prefix_and_of_those_while_etcd_was_awa
 async fn a_tab_is_told_which_changes_a_compaction_took_from_it() {
     let mut stage = Stage::open(1).await;
     let mut tab = tab(&stage).await;
-    stage.console.follow_keys(&stage.permit("").await, &mut tab).await.expect("follows");
+    stage.console.keys.follow_keys(&stage.permit("").await, &mut tab).await.expect("follows");
     news(&mut tab).await;
     let told = stage.write("/a", "1").await;
     assert_eq!(news(&mut tab).await.changes[0].revision.0, told);

@@ -26,16 +26,17 @@ async fn what_changed_before_anybody_looked_is_known_from_what_the_console_noted
     let clock = TestClock::default();
     let (console, store, _dir) = orders::console(&etcd, Arc::new(clock.clone())).await;
     let (begun, id) = (clock.now(), orders::record(&etcd).id);
-    let view = console.permit::<act::ViewClusters>(&Actor::cli(), Scope::Cluster(id.clone())).await.expect("permit");
+    let view =
+        console.auth.permit::<act::ViewClusters>(&Actor::cli(), Scope::Cluster(id.clone())).await.expect("permit");
     // Members are asked more often while a tab looks.
-    let all = console.permit::<act::ViewClusters>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let _tab = console.live(&all, CancellationToken::new()).expect("a tab");
+    let all = console.auth.permit::<act::ViewClusters>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let _tab = console.clusters.subscribe(&all, CancellationToken::new()).expect("a tab");
     // Writes a key, and lets the console see how far that brought the cluster.
     let write = async |key: &str| {
         etcd.client(0).canary_put(key.as_bytes(), b"x", CALL).await.expect("written");
         let revision = etcd.status(0).await.expect("status").status.revision;
         until(PATIENCE, "the console saw it", async || {
-            let view = console.cluster(&view).await.expect("a view");
+            let view = console.clusters.cluster(&view).await.expect("a view");
             view.members.iter().any(|member| member.status.as_ref().is_some_and(|status| status.revision >= revision))
         })
         .await;
@@ -47,21 +48,21 @@ async fn what_changed_before_anybody_looked_is_known_from_what_the_console_noted
     tx.mark_revision(&id, first.0, first.1).await.expect("noted");
     tx.commit().await.expect("kept");
     let old = write("/old").await;
-    console.mark_revisions().await.expect("noted");
+    console.backups.mark_revisions().await.expect("noted");
     assert_eq!(store.revision_marks(&id).await.expect("marks"), [first, (begun, old)]);
     clock.advance(5 * HOUR);
     write("/new").await;
 
-    let see = console.permit::<act::ViewKeys>(&Actor::cli(), Scope::Cluster(id.clone())).await.expect("permit");
+    let see = console.auth.permit::<act::ViewKeys>(&Actor::cli(), Scope::Cluster(id.clone())).await.expect("permit");
     let changed = async |since: Timestamp| {
         let search = KeySearch { changed_since: Some(since), ..KeySearch::default() };
-        let page = console.search_keys(&see, &search).await.expect("searched");
+        let page = console.keys.search_keys(&see, &search).await.expect("searched");
         (page.hits.iter().map(|hit| hit.key.to_string()).collect::<Vec<_>>().join(" "), page.note)
     };
     // The first answers may come from etcd, the later ones come from the index: they say the same.
     for indexed in [false, true] {
         until(PATIENCE, "the index is there", async || {
-            !indexed || console.key_index(&see).await.expect("state").phase == IndexPhase::Live
+            !indexed || console.keys.key_index(&see).await.expect("state").phase == IndexPhase::Live
         })
         .await;
         let (lately, note) = changed(begun.plus_millis(4 * HOUR)).await;

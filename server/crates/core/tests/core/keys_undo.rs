@@ -37,8 +37,8 @@ async fn a_change_is_taken_back_only_while_the_key_is_as_it_left_it() {
     stage.write("/a", "somebody else's").await;
     let lost = stage.undo(&deleted).await.expect("an answer");
     assert_eq!((lost.outcome, theirs(&lost)), (EditOutcome::Lost, Some("somebody else's")));
-    let elsewhere = stage.console.permit(&Actor::cli(), Scope::Cluster(ClusterId::from_random([9; 10]))).await;
-    let foreign = stage.console.undo_edit(&elsewhere.expect("permit"), &deleted).await;
+    let elsewhere = stage.console.auth.permit(&Actor::cli(), Scope::Cluster(ClusterId::from_random([9; 10]))).await;
+    let foreign = stage.console.keys.undo_edit(&elsewhere.expect("permit"), &deleted).await;
     assert_eq!(problem(foreign).kind, ProblemKind::NotFound);
 }
 
@@ -48,7 +48,7 @@ async fn a_change_that_the_console_died_over_is_resolved_by_looking() {
     let first = stage.write("/a", "1").await;
     let second = stage.put(&put("/a", first, "2")).await.expect("second");
     // As the rows are when the console dies before it heard of its change: revision 0.
-    let mut kept = stage.console.key_undos(&stage.all().await).await.expect("undos").remove(0);
+    let mut kept = stage.console.keys.key_undos(&stage.all().await).await.expect("undos").remove(0);
     let mut tx = stage.store.begin().await.expect("begin");
     tx.set_key_undo_revision(&kept.id, Wide(0)).await.expect("as if it died");
     kept.id = KeyUndoId::from_random([1; 10]);
@@ -80,7 +80,7 @@ async fn a_change_whose_answer_is_lost_is_found_in_the_cluster() {
     let (change, permit) = (put("/a", first, words), stage.permit::<act::WriteKeys>("/a").await);
     relay.keep_answer_to(words);
     let console = stage.console.clone();
-    let saving = tokio::spawn(async move { console.put_key(&permit, &change).await });
+    let saving = tokio::spawn(async move { console.keys.put_key(&permit, &change).await });
     until(PATIENCE, "etcd has it", async || stage.value("/a").await.as_deref() == Some(words.as_bytes())).await;
     relay.cut();
     let answer = saving.await.expect("task").expect("an answer");
@@ -101,7 +101,7 @@ async fn a_leader_that_dies_while_something_is_saved_leaves_no_doubt() {
         let change = put("/a", seen, &value);
         let permit: Permit<act::WriteKeys> = stage.permit("/a").await;
         let console = stage.console.clone();
-        let saving = tokio::spawn(async move { console.put_key(&permit, &change).await });
+        let saving = tokio::spawn(async move { console.keys.put_key(&permit, &change).await });
         stage.etcd.member_mut(leader).kill();
         let answer = saving.await.expect("task");
         let others: Vec<usize> = (0..3).filter(|i| *i != leader).collect();

@@ -17,12 +17,12 @@ use quorate_testkit::{
 use serde_json::{Value, json};
 
 async fn plan(stage: &Stage, actor: &Actor, kind: &str, params: Value) -> Result<PlanView, Problem> {
-    let permit = stage.console.permit_run(actor, kind, &params).await.map_err(Problem::from)?;
-    stage.console.plan(&permit, PlanRequest { kind: kind.into(), params }).await.map_err(Problem::from)
+    let permit = stage.console.operations.permit_run(actor, kind, &params).await.map_err(Problem::from)?;
+    stage.console.operations.plan(&permit, PlanRequest { kind: kind.into(), params }).await.map_err(Problem::from)
 }
 
 async fn start(stage: &Stage, plan: &PlanView) -> OperationId {
-    let permit = stage.console.permit_run(&Actor::cli(), &plan.kind, &plan.params).await.expect("a permit");
+    let permit = stage.console.operations.permit_run(&Actor::cli(), &plan.kind, &plan.params).await.expect("a permit");
     let request = StartRequest {
         kind: plan.kind.clone(),
         params: plan.params.clone(),
@@ -30,7 +30,7 @@ async fn start(stage: &Stage, plan: &PlanView) -> OperationId {
         confirm: plan.confirm.clone(),
         reason: None,
     };
-    match stage.console.start(&permit, request).await.expect("started") {
+    match stage.console.operations.start(&permit, request).await.expect("started") {
         StartOutcome::Started { operation } => operation,
         other => panic!("the plan is the same, and nobody else is asked: {other:?}"),
     }
@@ -39,7 +39,7 @@ async fn start(stage: &Stage, plan: &PlanView) -> OperationId {
 async fn ended(stage: &Stage, id: &OperationId) -> OperationDetail {
     let permit = stage.permit::<act::ViewOperations>(&Actor::cli(), Scope::Global).await;
     let detail = until_some(PATIENCE, "the operation rests", async || {
-        let detail = stage.console.operation(&permit, id).await.expect("the operation");
+        let detail = stage.console.operations.operation(&permit, id).await.expect("the operation");
         (!detail.summary.state.active()).then_some(detail)
     });
     detail.await
@@ -54,7 +54,7 @@ async fn done(stage: &Stage, plan: &PlanView) -> OperationDetail {
 
 async fn files(stage: &Stage) -> Vec<KeyFile> {
     let permit = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
-    stage.console.key_files(&permit).await.expect("files")
+    stage.console.keys.key_files(&permit).await.expect("files")
 }
 
 #[tokio::test]
@@ -135,7 +135,7 @@ async fn an_import_stops_between_two_batches_and_its_undo_takes_back_what_it_wro
     let write = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let lines: String = (0..KEYS).map(|n| format!("{{\"key\":\"/in/{n:05}\",\"value\":\"new\"}}\n")).collect();
     let body = futures::stream::iter([Ok::<_, std::io::Error>(lines)]);
-    let file = stage.console.keep_key_file(&write, "f", None, body).await.expect("kept");
+    let file = stage.console.keys.keep_key_file(&write, "f", None, body).await.expect("kept");
     let params = json!({"cluster": stage.id(), "file": file.id, "mode": "overwrite"});
     let plan = plan(&stage, &Actor::cli(), "import_keys", params).await.expect("a plan");
     let id = start(&stage, &plan).await;
@@ -143,18 +143,18 @@ async fn an_import_stops_between_two_batches_and_its_undo_takes_back_what_it_wro
     // It is in the second step once that says how far it is; two hundred batches take much longer than a press.
     let view = stage.permit::<act::ViewOperations>(&Actor::cli(), Scope::Global).await;
     until_some(PATIENCE, "the keys are being written", async || {
-        let lines = stage.console.output(&view, &id, 0).await.expect("output");
+        let lines = stage.console.operations.output(&view, &id, 0).await.expect("output");
         lines.iter().any(|line| line.step == 1 && line.progress.is_some()).then_some(())
     })
     .await;
-    stage.console.steer(&Actor::cli(), &id, Choice::Cancel).await.expect("cancelled");
+    stage.console.operations.steer(&Actor::cli(), &id, Choice::Cancel).await.expect("cancelled");
     let detail = ended(&stage, &id).await;
     assert_eq!((detail.summary.state, detail.steps[1]), (OperationState::Stuck, StepState::Stopped));
     assert!(detail.choices.contains(&Choice::Undo) && detail.choices.contains(&Choice::Retry), "{:?}", detail.choices);
     assert_eq!(stage.value("/in/00000").await.as_deref(), Some("new"));
     assert_eq!(stage.value(&format!("/in/{:05}", KEYS - 1)).await, None, "it did not come so far");
 
-    stage.console.steer(&Actor::cli(), &id, Choice::Undo).await.expect("undone");
+    stage.console.operations.steer(&Actor::cli(), &id, Choice::Undo).await.expect("undone");
     assert_eq!(ended(&stage, &id).await.summary.state, OperationState::Unwound);
     assert_eq!(stage.value("/in/00000").await.as_deref(), Some("was there"));
     assert_eq!(stage.value("/in/00001").await, None);
@@ -165,7 +165,7 @@ async fn clusters_to_copy_to_are_those_with_keys_that_may_be_written() {
     let stage = Stage::raise().await;
     let targets = async |actor: &Actor| {
         let permit = stage.permit::<act::ViewClusters>(actor, Scope::Global).await;
-        let all = stage.console.clusters_to_write(&permit).await.expect("clusters");
+        let all = stage.console.keys.clusters_to_write(&permit).await.expect("clusters");
         all.into_iter().map(|(id, _)| id).collect::<Vec<_>>()
     };
     let rule =
@@ -243,7 +243,7 @@ async fn whoever_may_not_do_it_with_every_key_gets_no_plan() {
     let all = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let text = "{\"key\":\"/other/hidden\",\"value\":\"y\"}\n";
     let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-    let file = stage.console.keep_key_file(&all, "f", None, body).await.expect("kept");
+    let file = stage.console.keys.keep_key_file(&all, "f", None, body).await.expect("kept");
     assert!(refused("import_keys", json!({"cluster": id, "file": file.id, "mode": "skip"})).await);
     assert!(plan(&stage, &anna, "copy_keys", copy("/app/copy/")).await.is_ok());
     assert!(plan(&stage, &anna, "delete_keys", json!({"cluster": id, "prefix": "/app/"})).await.is_ok());
@@ -258,7 +258,7 @@ async fn the_trail_says_which_keys_many_were_and_whoever_may_not_see_them_reads_
     let id = stage.id();
     let write = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let body = futures::stream::iter([Ok::<_, std::io::Error>("{\"key\":\"/pay/new\",\"value\":\"y\"}\n")]);
-    let file = stage.console.keep_key_file(&write, "f", None, body).await.expect("kept");
+    let file = stage.console.keys.keep_key_file(&write, "f", None, body).await.expect("kept");
     let works = [
         ("copy_keys", json!({"cluster": id, "from": id, "prefix": "/pay/", "to_prefix": "/old/pay/", "mode": "skip"})),
         ("import_keys", json!({"cluster": id, "file": file.id, "mode": "skip"})),
@@ -271,7 +271,7 @@ async fn the_trail_says_which_keys_many_were_and_whoever_may_not_see_them_reads_
     }
     let rows = async |actor: &Actor| {
         let permit = stage.permit::<act::ViewAudit>(actor, Scope::Global).await;
-        let page = stage.console.audit_page(&permit, None, 200).await.expect("the trail");
+        let page = stage.console.audit.audit_page(&permit, None, 200).await.expect("the trail");
         let mut rows: Vec<_> = page.events.into_iter().map(|row| (row.action, row.object, row.detail)).collect();
         rows.reverse();
         rows
@@ -298,23 +298,23 @@ async fn the_trail_says_which_keys_many_were_and_whoever_may_not_see_them_reads_
     assert!(hers.iter().any(|(action, object, _)| action == "key.delete_prefix" && object.is_empty()));
     assert!(!format!("{hers:?}").contains("/pay/"), "{hers:#?}");
     let view = stage.permit::<act::ViewOperations>(&anna, Scope::Global).await;
-    let list = stage.console.operations(&view, None, None, 50).await.expect("operations");
+    let list = stage.console.operations.operations(&view, None, None, 50).await.expect("operations");
     assert!(list.len() >= 3 && !format!("{list:?}").contains("/pay/"), "{list:#?}");
     for id in &ids {
-        let whole = stage.console.operation(&view, id).await.expect("the operation");
-        let output = stage.console.output(&view, id, 0).await.expect("output");
+        let whole = stage.console.operations.operation(&view, id).await.expect("the operation");
+        let output = stage.console.operations.output(&view, id, 0).await.expect("output");
         assert!(!output.is_empty() && whole.steps.len() == whole.plan.steps.len());
         let told = serde_json::to_string(&(&whole, &output)).expect("json");
         assert!(!told.contains("/pay") && told.contains("your rules narrow"), "{told}");
     }
     let bert = Stage::somebody(Role::Viewer, vec![rule("/pay/")]);
     let view = stage.permit::<act::ViewOperations>(&bert, Scope::Global).await;
-    let whole = stage.console.operation(&view, &ids[2]).await.expect("the operation");
+    let whole = stage.console.operations.operation(&view, &ids[2]).await.expect("the operation");
     assert!(whole.plan.checks.iter().any(|check| check.answer.contains("/pay/roll")), "all of it is his to see");
 
     let settings = KeySettings { hash_in_audit: true, ..KeySettings::default() };
     let manage = stage.permit::<act::ManageKeys>(&Actor::cli(), stage.cluster()).await;
-    stage.console.set_key_settings(&manage, &settings).await.expect("set");
+    stage.console.keys.set_key_settings(&manage, &settings).await.expect("set");
     let params = json!({"cluster": id, "prefix": "/old/"});
     let plan = plan(&stage, &Actor::cli(), "delete_keys", params).await.expect("a plan");
     done(&stage, &plan).await;

@@ -2,6 +2,7 @@
 
 mod approvals;
 mod approvals_of_rules;
+mod areas;
 mod bulk_stage;
 mod console_backups;
 mod edit_stage;

@@ -44,7 +44,7 @@ impl Bench {
     }
 
     async fn permit<A: Act>(&self, actor: &Actor, scope: Scope) -> Permit<A> {
-        self.console.permit(actor, scope).await.expect("a permit")
+        self.console.auth.permit(actor, scope).await.expect("a permit")
     }
 
     fn cluster(&self) -> ClusterId {
@@ -91,22 +91,23 @@ impl Bench {
 
     async fn drilled(&self, id: &SnapshotId) -> Drill {
         let permit = self.permit::<act::TakeSnapshots>(&Actor::cli(), Scope::Global).await;
-        let begun = self.console.drill(&permit, id, &NewDrill::default()).await.expect("begun");
+        let begun = self.console.backups.drill(&permit, id, &NewDrill::default()).await.expect("begun");
         assert!(begun.ended_at.is_none() && begun.problem.is_empty());
         self.ended(&begun.id).await
     }
 
     async fn ended(&self, id: &DrillId) -> Drill {
         let permit = self.permit::<act::ViewSnapshots>(&Actor::cli(), Scope::Global).await;
-        let ended = async || self.console.drill_of(&permit, id).await.ok().filter(|drill| drill.ended_at.is_some());
+        let ended =
+            async || self.console.backups.drill_of(&permit, id).await.ok().filter(|drill| drill.ended_at.is_some());
         until_some(PATIENCE, "the drill ends", ended).await
     }
 
     async fn opened(&self, id: &SnapshotId) -> OpenedSnapshot {
         let permit = self.permit::<act::ReadSnapshots>(&Actor::cli(), Scope::Global).await;
-        let begun = self.console.open_snapshot(&permit, id).await.expect("begun");
+        let begun = self.console.keys.open_snapshot(&permit, id).await.expect("begun");
         until_some(PATIENCE, "the snapshot is open", async || {
-            let now = self.console.opened_snapshot(&permit, &begun.id).await.expect("still there");
+            let now = self.console.keys.opened_snapshot(&permit, &begun.id).await.expect("still there");
             assert_ne!(now.phase, OpeningPhase::Failed, "{}", now.problem);
             (now.phase == OpeningPhase::Open).then_some(now)
         })
@@ -149,7 +150,7 @@ async fn a_drill_tells_whether_what_came_back_is_what_there_was() {
     assert!(!bench.drilled(&missing.id).await.problem.is_empty());
 
     let view = bench.permit::<act::ViewSnapshots>(&Actor::cli(), Scope::Global).await;
-    let all = bench.console.drills(&view, Some(&bench.cluster())).await.expect("drills");
+    let all = bench.console.backups.drills(&view, Some(&bench.cluster())).await.expect("drills");
     assert_eq!(all.iter().map(|drill| drill.problem.is_empty()).collect::<Vec<_>>(), [false, false, true, true]);
     let rooms = bench.dir.path().join("throwaway");
     let none = async || std::fs::read_dir(&rooms).expect("read").count() == 0;
@@ -168,7 +169,7 @@ async fn a_snapshot_is_browsed_compared_and_brought_back_key_by_key_and_never_wr
     bench.etcd.client(0).canary_delete(b"/app/b", CALL).await.expect("deleted");
     let open = bench.opened(&snapshot.id).await;
     let read = bench.permit::<act::ReadSnapshots>(&cli, Scope::Global).await;
-    let again = bench.console.open_snapshot(&read, &snapshot.id).await.expect("the same");
+    let again = bench.console.keys.open_snapshot(&read, &snapshot.id).await.expect("the same");
     assert_eq!((again.id.clone(), open.bytes, open.revision.is_some()), (open.id.clone(), snapshot.bytes, true));
 
     let all = bench.permit::<act::ViewKeys>(&cli, Scope::Cluster(open.id.clone())).await;
@@ -180,25 +181,25 @@ async fn a_snapshot_is_browsed_compared_and_brought_back_key_by_key_and_never_wr
         limit: 10,
         descending: false,
     };
-    let page = bench.console.keys_page(&all, &query).await.expect("a page");
+    let page = bench.console.keys.keys_page(&all, &query).await.expect("a page");
     let names: Vec<String> = page.entries.iter().map(|entry| entry.name.to_string()).collect();
     assert_eq!((names.join(" "), page.keys), ("/app/ /registry/".into(), Some(Wide(4))));
     let search = KeySearch { pattern: "pp/b".into(), ..KeySearch::default() };
-    let found = bench.console.search_keys(&all, &search).await.expect("searched");
+    let found = bench.console.keys.search_keys(&all, &search).await.expect("searched");
     let found: Vec<String> = found.hits.iter().map(|hit| hit.key.to_string()).collect();
     assert_eq!(found, ["/app/b"], "which the cluster has no more");
     let below = |key: &str| Scope::Keys(open.id.clone(), key.into());
     let one = bench.permit::<act::ReadValues>(&cli, below("/app/a")).await;
     let value = ValueQuery { key: Key::raw("/app/a"), revision: None, form: None, all: false, reveal: false };
-    assert_eq!(bench.console.value(&one, &value).await.expect("the value").text, "then");
+    assert_eq!(bench.console.keys.value(&one, &value).await.expect("the value").text, "then");
     let secret = bench.permit::<act::ReadValues>(&cli, below("/registry/secrets/x")).await;
     let masked = ValueQuery { key: Key::raw("/registry/secrets/x"), ..value };
-    assert!(bench.console.value(&secret, &masked).await.expect("masked").masked, "as in its cluster");
+    assert!(bench.console.keys.value(&secret, &masked).await.expect("masked").masked, "as in its cluster");
 
     let here = bench.permit::<act::ReadValues>(&cli, below("/app/")).await;
     let there = bench.permit::<act::ReadValues>(&cli, Scope::Keys(bench.cluster(), b"/app/".to_vec())).await;
     let compare = CompareQuery { prefix: Key::raw("/app/"), other: Some(bench.cluster()), ..CompareQuery::default() };
-    let page = bench.console.compare_keys(&here, &there, &compare).await.expect("compared");
+    let page = bench.console.keys.compare_keys(&here, &there, &compare).await.expect("compared");
     let found: Vec<_> = page.differences.iter().map(|found| (found.key.to_string(), found.kind)).collect();
     assert_eq!(found, [("a".into(), DifferenceKind::Differs), ("b".into(), DifferenceKind::OnlyHere)]);
 
@@ -206,22 +207,22 @@ async fn a_snapshot_is_browsed_compared_and_brought_back_key_by_key_and_never_wr
     for (prefix, exact, keys, would) in [("/app/a", true, 1, (0, 1, 0)), ("/app/", false, 3, (1, 1, 1))] {
         let from = bench.permit::<act::ReadValues>(&cli, below(prefix)).await;
         let take = TakeKeys { cluster: bench.cluster(), prefix: Key::raw(prefix), exact };
-        let file = bench.console.keys_from_snapshot(&from, &write, &take).await.expect("kept");
+        let file = bench.console.keys.keys_from_snapshot(&from, &write, &take).await.expect("kept");
         assert_eq!(file.keys, Wide(keys));
         let look = PreviewQuery { mode: ImportMode::Overwrite, ..PreviewQuery::default() };
-        let told = bench.console.preview_import(&write, &file.id, &look).await.expect("a preview");
+        let told = bench.console.keys.preview_import(&write, &file.id, &look).await.expect("a preview");
         assert_eq!((told.adds.0, told.changes.0, told.same.0), would, "{prefix}");
     }
 
-    let put = bench.console.permit::<act::WriteKeys>(&cli, below("/app/a")).await;
+    let put = bench.console.auth.permit::<act::WriteKeys>(&cli, below("/app/a")).await;
     assert!(refused(put).title.contains("only be read"));
     for role in [Role::Viewer, Role::Operator] {
         let anna = Stage::somebody(role, Vec::new());
-        let names = bench.console.permit::<act::ViewKeys>(&anna, Scope::Cluster(open.id.clone())).await;
+        let names = bench.console.auth.permit::<act::ViewKeys>(&anna, Scope::Cluster(open.id.clone())).await;
         assert_eq!(refused(names).kind, ProblemKind::Forbidden, "{role}");
     }
-    bench.console.close_snapshot(&read, &open.id).await.expect("closed");
-    assert_eq!(refused(bench.console.keys_page(&all, &query).await).kind, ProblemKind::NotFound);
+    bench.console.keys.close_snapshot(&read, &open.id).await.expect("closed");
+    assert_eq!(refused(bench.console.keys.keys_page(&all, &query).await).kind, ProblemKind::NotFound);
     let rooms = bench.dir.path().join("throwaway");
     until(PATIENCE, "its etcd is gone", async || std::fs::read_dir(&rooms).expect("read").count() == 0).await;
 }

@@ -233,7 +233,7 @@ async fn a_copy_that_was_put_in_place_by_hand_is_settled_when_the_console_starts
     let row = desk.store.operation(&operation(1)).await.expect("read").expect("there");
     assert_eq!(row.state, OperationState::Stuck);
     assert!(row.reason.contains("restored from a copy"), "{}", row.reason);
-    let known = desk.console.console_backups(&desk.view().await).await.expect("copies");
+    let known = desk.console.backups.console_backups(&desk.view().await).await.expect("copies");
     assert_eq!(known.restored.map(|restored| restored.backup_of), Some(Timestamp(1000)));
     desk.console.stop().await;
 }

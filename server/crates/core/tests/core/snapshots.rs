@@ -60,9 +60,9 @@ impl Stage {
 
     /// Waits until the console has seen that so many members are well.
     pub async fn seen(&self, size: usize) {
-        let view = self.console.permit::<act::ViewClusters>(&Actor::cli(), self.cluster()).await.expect("permit");
+        let view = self.console.auth.permit::<act::ViewClusters>(&Actor::cli(), self.cluster()).await.expect("permit");
         until(PATIENCE, "all members are seen", async || {
-            let view = self.console.cluster(&view).await;
+            let view = self.console.clusters.cluster(&view).await;
             view.is_ok_and(|v| v.leader.is_some() && v.members.len() == size && v.members.iter().all(|m| m.healthy()))
         })
         .await;
@@ -73,19 +73,19 @@ impl Stage {
     }
 
     pub async fn view(&self) -> Permit<act::ViewSnapshots> {
-        self.console.permit(&Actor::cli(), self.cluster()).await.expect("permit")
+        self.console.auth.permit(&Actor::cli(), self.cluster()).await.expect("permit")
     }
 
     pub async fn manage(&self) -> Permit<act::ManageSnapshots> {
-        self.console.permit(&Actor::cli(), self.cluster()).await.expect("permit")
+        self.console.auth.permit(&Actor::cli(), self.cluster()).await.expect("permit")
     }
 
     pub async fn taking(&self) -> Permit<act::TakeSnapshots> {
-        self.console.permit(&Actor::cli(), self.cluster()).await.expect("permit")
+        self.console.auth.permit(&Actor::cli(), self.cluster()).await.expect("permit")
     }
 
     pub async fn begin(&self) -> Result<Snapshot, Problem> {
-        self.console.take_snapshot(&self.taking().await, None).await.map_err(Problem::from)
+        self.console.backups.take_snapshot(&self.taking().await, None).await.map_err(Problem::from)
     }
 
     /// The row once it is not being taken any more.
@@ -131,7 +131,7 @@ impl Stage {
     }
 
     pub async fn read(&self) -> Permit<act::ReadSnapshots> {
-        self.console.permit(&Actor::cli(), Scope::Global).await.expect("permit")
+        self.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")
     }
 
     pub async fn row(&self, id: &SnapshotId) -> Snapshot {
@@ -158,26 +158,26 @@ impl Stage {
 
     /// The actions about an object in the audit trail, newest first.
     pub async fn audited(&self, object: &str) -> Vec<String> {
-        let audit = self.console.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
-        let page = self.console.audit_page(&audit, None, 100).await.expect("a page");
+        let audit = self.console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
+        let page = self.console.audit.audit_page(&audit, None, 100).await.expect("a page");
         page.events.into_iter().filter(|event| event.object == object).map(|event| event.action).collect()
     }
 
     pub async fn vault(&self) -> Vault {
-        self.console.vaults(&self.view().await).await.expect("vaults").remove(0)
+        self.console.backups.vaults(&self.view().await).await.expect("vaults").remove(0)
     }
 
     /// Bounds the first vault.
     pub async fn set_budget(&self, budget: u64) {
         let Vault { id, name, place, .. } = self.vault().await;
         let new = NewVault { name, place, budget: Some(Wide(budget)), recipient: None };
-        self.console.edit_vault(&self.manage().await, &id, new, Default::default()).await.expect("edited");
+        self.console.backups.edit_vault(&self.manage().await, &id, new, Default::default()).await.expect("edited");
     }
 
     /// Waits until a member sends, and answers when its first bytes have come.
     pub async fn begun_to_send(&self) -> Snapshot {
-        let permit = self.console.permit::<act::ViewClusters>(&Actor::cli(), Scope::Global).await.expect("permit");
-        let mut live = self.console.live(&permit, CancellationToken::new()).expect("live");
+        let permit = self.console.auth.permit::<act::ViewClusters>(&Actor::cli(), Scope::Global).await.expect("permit");
+        let mut live = self.console.clusters.subscribe(&permit, CancellationToken::new()).expect("live");
         self.begin().await.expect("begun");
         loop {
             match live.next().await.expect("a message") {
@@ -206,9 +206,10 @@ async fn a_snapshot_is_whole_private_named_and_has_its_manifest_beside_it() {
     let manifest = std::fs::read(stage.vault_dir().join(format!("{}.manifest.json", row.name))).expect("a manifest");
     let manifest: Manifest = serde_json::from_slice(&manifest).expect("json");
     assert_eq!((manifest.snapshot, manifest.configurations), (row.clone(), None), "no member has a host here");
-    let health = stage.console.backup_health(&stage.view().await).await.expect("health");
+    let health = stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert_eq!((health.last_good, health.alarms()), (Some(row.at), false));
-    let listed = stage.console.snapshots(&stage.view().await, &SnapshotFilter::default(), 10).await.expect("a list");
+    let listed =
+        stage.console.backups.snapshots(&stage.view().await, &SnapshotFilter::default(), 10).await.expect("a list");
     assert_eq!(listed, [row]);
     stage.console.stop().await;
 }
@@ -222,7 +223,7 @@ async fn a_member_that_dies_midway_leaves_a_failed_row_and_an_empty_vault() {
     assert_eq!(row.state, SnapshotState::Failed);
     assert!(row.problem.contains("broke off") && row.problem.contains("Take it again"), "{}", row.problem);
     assert_eq!(stage.files(), Vec::<String>::new());
-    let health = stage.console.backup_health(&stage.view().await).await.expect("health");
+    let health = stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert_eq!((health.problem, health.last_good), (row.problem, None));
     stage.console.stop().await;
 }
@@ -231,11 +232,11 @@ async fn a_member_that_dies_midway_leaves_a_failed_row_and_an_empty_vault() {
 async fn soak_one_that_is_cancelled_leaves_nothing_and_says_so() {
     let stage = Stage::raise(1, MANY).await;
     let row = stage.begun_to_send().await;
-    stage.console.cancel_snapshot(&stage.taking().await, &row.id).await.expect("cancelled");
+    stage.console.backups.cancel_snapshot(&stage.taking().await, &row.id).await.expect("cancelled");
     let row = stage.ended(&row.id).await;
     assert_eq!((row.state, row.problem.as_str()), (SnapshotState::Failed, "It was cancelled"));
     assert_eq!(stage.files(), Vec::<String>::new());
-    let again = stage.console.cancel_snapshot(&stage.taking().await, &row.id).await.map_err(Problem::from);
+    let again = stage.console.backups.cancel_snapshot(&stage.taking().await, &row.id).await.map_err(Problem::from);
     assert!(again.is_err_and(|problem| problem.title.contains("not being taken")));
     stage.taken().await;
     stage.console.stop().await;
@@ -343,7 +344,7 @@ async fn what_a_restore_that_is_handed_over_left_in_clear_is_removed() {
     let mut tx = stage.store.begin().await.expect("a change");
     tx.append_log(&operation, 0, LogKind::Failed, "", quorate_domain::Timestamp(101)).await.expect("failed");
     tx.commit().await.expect("commit");
-    stage.console.steer(&Actor::cli(), &operation, Choice::HandOver).await.expect("handed over");
+    stage.console.operations.steer(&Actor::cli(), &operation, Choice::HandOver).await.expect("handed over");
     until(PATIENCE, "its file is removed", async || !own.exists()).await;
     assert!(other.exists(), "another operation needs its own");
     stage.console.stop().await;
@@ -354,11 +355,11 @@ async fn a_snapshot_that_is_protected_stays_and_one_that_is_deleted_leaves_nothi
     let stage = Stage::raise(1, 1).await;
     let row = stage.taken().await;
     let manage = stage.manage().await;
-    stage.console.protect_snapshot(&manage, &row.id, true).await.expect("protected");
-    let kept = stage.console.delete_snapshot(&manage, &row.id, false).await.map_err(Problem::from);
+    stage.console.backups.protect_snapshot(&manage, &row.id, true).await.expect("protected");
+    let kept = stage.console.backups.delete_snapshot(&manage, &row.id, false).await.map_err(Problem::from);
     assert!(kept.is_err_and(|problem| problem.title.contains("protected")));
-    stage.console.protect_snapshot(&manage, &row.id, false).await.expect("not any more");
-    stage.console.delete_snapshot(&manage, &row.id, false).await.expect("deleted");
+    stage.console.backups.protect_snapshot(&manage, &row.id, false).await.expect("not any more");
+    stage.console.backups.delete_snapshot(&manage, &row.id, false).await.expect("deleted");
     assert_eq!((stage.files(), stage.store.snapshot(&row.id).await.expect("read")), (Vec::new(), None));
     let vault = stage.vault().await;
     assert_eq!((vault.used, vault.snapshots, vault.name.as_str()), (Wide(0), 0, "local"));
@@ -373,9 +374,9 @@ async fn a_vault_that_cannot_be_used_is_not_kept() {
     let place = VaultPlace::Local { directory: file.display().to_string() };
     let new = NewVault { name: "other".into(), place, budget: None, recipient: None };
     let manage = stage.manage().await;
-    let refused = stage.console.create_vault(&manage, new, Default::default()).await;
+    let refused = stage.console.backups.create_vault(&manage, new, Default::default()).await;
     assert!(refused.is_err(), "a file is no folder");
-    assert_eq!(stage.console.vaults(&stage.view().await).await.expect("vaults").len(), 1);
+    assert_eq!(stage.console.backups.vaults(&stage.view().await).await.expect("vaults").len(), 1);
     stage.etcd.client(0).status(CALL).await.expect("etcd is there");
     stage.console.stop().await;
 }

@@ -5,7 +5,7 @@ use crate::{
     snapshots::{Stage, working},
 };
 use futures::StreamExt;
-use quorate_core::{Actor, Permit, act, snapshots::Wanted};
+use quorate_core::{Actor, Permit, act, backups::snapshots::Wanted};
 use quorate_domain::{
     ClusterId, HostId, Problem, ScheduleId, Scope, Timestamp,
     cluster::ClusterRecord,
@@ -37,7 +37,7 @@ async fn hourly_of(stage: &Stage, manage: &Permit<act::ManageSnapshots>, last: u
         drill_host: None,
         enabled: true,
     };
-    stage.console.create_schedule(manage, given).await.expect("a schedule")
+    stage.console.backups.create_schedule(manage, given).await.expect("a schedule")
 }
 
 /// All rows, once there are `many` and none of them is on its way.
@@ -89,7 +89,7 @@ async fn no_snapshot_is_begun_beside_a_restore() {
 
     let schedule = hourly(&stage, 9).await;
     let elsewhere: Permit<act::ManageSnapshots> =
-        stage.console.permit(&Actor::cli(), Scope::Cluster(other.id.clone())).await.expect("permit");
+        stage.console.auth.permit(&Actor::cli(), Scope::Cluster(other.id.clone())).await.expect("permit");
     hourly_of(&stage, &elsewhere, 9).await;
     stage.clock.advance(2 * HOUR);
     let of = async |cluster: &ClusterId| {
@@ -134,9 +134,9 @@ async fn a_run_that_comes_to_nothing_is_a_failed_snapshot_and_an_alarm_later() {
     assert!(failed.problem.contains("may hold 1 MiB"), "{}", failed.problem);
     assert!(row(&stage, &schedule.id).await.next_at > Some(failed.at), "it is not tried all the time");
     let off = NewSchedule { enabled: false, ..schedule.given.clone() };
-    let edited = stage.console.edit_schedule(&stage.manage().await, &schedule.id, off).await.expect("edited");
+    let edited = stage.console.backups.edit_schedule(&stage.manage().await, &schedule.id, off).await.expect("edited");
     assert_eq!(edited.next_at, None);
-    let health = stage.console.backup_health(&stage.view().await).await.expect("health");
+    let health = stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert_eq!((health.problem, health.overdue_since, health.scheduled), (failed.problem, None, false));
     stage.console.stop().await;
 }
@@ -148,8 +148,9 @@ async fn retention_keeps_what_it_should_and_a_download_that_is_open_goes_on() {
     stage.clock.advance(2 * HOUR);
     let first = settled(&stage, 1).await.remove(0);
     let by_hand = stage.taken().await;
-    let read: Permit<act::ReadSnapshots> = stage.console.permit(&Actor::cli(), Scope::Global).await.expect("permit");
-    let download = stage.console.download_snapshot(&read, &first.id).await.expect("a download");
+    let read: Permit<act::ReadSnapshots> =
+        stage.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
+    let download = stage.console.backups.download_snapshot(&read, &first.id).await.expect("a download");
     let mut stream = download.read(Wanted::All).await.expect("begun");
     let begun = stream.next().await.expect("bytes").expect("no error");
     stage.clock.advance(HOUR + 60_000);
@@ -193,7 +194,7 @@ async fn a_full_vault_takes_the_next_one_in_the_place_of_what_the_rules_do_not_k
     assert_eq!((now.len(), &now[1].id), (2, &both[0].id), "the oldest made room for it");
     known(2).await;
     let fewer = NewSchedule { retention: Retention { last: 1, ..schedule.given.retention }, ..schedule.given };
-    stage.console.edit_schedule(&stage.manage().await, &schedule.id, fewer).await.expect("edited");
+    stage.console.backups.edit_schedule(&stage.manage().await, &schedule.id, fewer).await.expect("edited");
     assert_eq!(known(1).await[0].id, now[0].id, "what is not kept any more goes at once");
     stage.console.stop().await;
 }
@@ -224,14 +225,14 @@ async fn a_schedule_that_cannot_be_right_is_refused_at_its_fields() {
     let stage = Stage::raise(1, 0).await;
     let good = hourly(&stage, 1).await;
     let bad = NewSchedule { cron: "often".into(), time_zone: "Atlantis".into(), ..good.given.clone() };
-    let refused = stage.console.create_schedule(&stage.manage().await, bad).await.map_err(Problem::from);
+    let refused = stage.console.backups.create_schedule(&stage.manage().await, bad).await.map_err(Problem::from);
     let fields: Vec<String> = refused.expect_err("refused").fields.into_iter().map(|error| error.field).collect();
     assert_eq!(fields, ["time_zone", "cron"]);
     let elsewhere = Scope::Cluster(quorate_domain::ClusterId::from_random([8; 10]));
-    let other = stage.console.permit::<act::ManageSnapshots>(&Actor::cli(), elsewhere).await.expect("permit");
-    assert!(stage.console.delete_schedule(&other, &good.id).await.is_err(), "it is another cluster's");
-    stage.console.delete_schedule(&stage.manage().await, &good.id).await.expect("deleted");
-    assert_eq!(stage.console.schedules(&stage.view().await).await.expect("none"), []);
+    let other = stage.console.auth.permit::<act::ManageSnapshots>(&Actor::cli(), elsewhere).await.expect("permit");
+    assert!(stage.console.backups.delete_schedule(&other, &good.id).await.is_err(), "it is another cluster's");
+    stage.console.backups.delete_schedule(&stage.manage().await, &good.id).await.expect("deleted");
+    assert_eq!(stage.console.backups.schedules(&stage.view().await).await.expect("none"), []);
     assert!(good.next_at > Some(Timestamp(0)) && orders::record(&stage.etcd).id == good.cluster);
     stage.console.stop().await;
 }
@@ -239,11 +240,11 @@ async fn a_schedule_that_cannot_be_right_is_refused_at_its_fields() {
 #[tokio::test]
 async fn a_drill_on_a_host_that_is_not_reached_is_an_alarm_and_the_host_stays_while_a_schedule_names_it() {
     let stage = Stage::raise(1, 0).await;
-    let manage = stage.console.permit::<act::ManageHosts>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let manage = stage.console.auth.permit::<act::ManageHosts>(&Actor::cli(), Scope::Global).await.expect("permit");
     // Nobody listens there.
     let target = NewHost { target: "root@127.0.0.1:1".into(), name: "gone".into(), ..NewHost::default() };
     let host =
-        stage.console.add_hosts(&manage, vec![target], None, &Default::default()).await.expect("added").remove(0);
+        stage.console.hosts.add_hosts(&manage, vec![target], None, &Default::default()).await.expect("added").remove(0);
     let good = hourly(&stage, 9).await;
     let weekly = NewSchedule {
         cron: "0 0 1 1 *".into(),
@@ -252,17 +253,18 @@ async fn a_drill_on_a_host_that_is_not_reached_is_an_alarm_and_the_host_stays_wh
         ..good.given
     };
     let stranger = NewSchedule { drill_host: Some(HostId::from_random([9; 10])), ..weekly.clone() };
-    let refused = stage.console.create_schedule(&stage.manage().await, stranger).await.map_err(Problem::from);
+    let refused = stage.console.backups.create_schedule(&stage.manage().await, stranger).await.map_err(Problem::from);
     assert_eq!(refused.expect_err("refused").fields[0].field, "drill_host");
-    stage.console.delete_schedule(&stage.manage().await, &good.id).await.expect("deleted");
-    let schedule = stage.console.create_schedule(&stage.manage().await, weekly.clone()).await.expect("a schedule");
+    stage.console.backups.delete_schedule(&stage.manage().await, &good.id).await.expect("deleted");
+    let schedule =
+        stage.console.backups.create_schedule(&stage.manage().await, weekly.clone()).await.expect("a schedule");
     let snapshot = stage.taken().await;
 
     let asked = NewDrill { host: Some(host.id.clone()) };
-    let refused = stage.console.drill(&stage.taking().await, &snapshot.id, &asked).await.map_err(Problem::from);
+    let refused = stage.console.backups.drill(&stage.taking().await, &snapshot.id, &asked).await.map_err(Problem::from);
     let refused = refused.expect_err("refused").fields.remove(0);
     assert!(refused.field == "host" && refused.message.contains("gone cannot be reached"), "{refused:?}");
-    let refused = stage.console.forget_host(&manage, &host.id).await.map_err(Problem::from).expect_err("refused");
+    let refused = stage.console.hosts.forget_host(&manage, &host.id).await.map_err(Problem::from).expect_err("refused");
     assert!(refused.title.contains("has its drills made on gone"), "{}", refused.title);
 
     stage.clock.advance(8 * 24 * HOUR);
@@ -270,20 +272,20 @@ async fn a_drill_on_a_host_that_is_not_reached_is_an_alarm_and_the_host_stays_wh
     let stage = stage.again().await;
     let view = stage.view().await;
     let failed = until_some(PATIENCE, "the drill that was due has ended", async || {
-        let all = stage.console.drills(&view, None).await.expect("drills");
+        let all = stage.console.backups.drills(&view, None).await.expect("drills");
         all.into_iter().find(|drill| drill.ended_at.is_some())
     })
     .await;
     assert_eq!((failed.host.as_ref(), failed.host_name.as_str(), failed.left), (Some(&host.id), "gone", false));
     assert!(failed.problem.contains("gone cannot be reached"), "{}", failed.problem);
-    let health = stage.console.backup_health(&view).await.expect("health");
+    let health = stage.console.backups.backup_health(&view).await.expect("health");
     assert!(health.alarms() && health.drill_problem == failed.problem);
 
-    let manage = stage.console.permit::<act::ManageHosts>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let manage = stage.console.auth.permit::<act::ManageHosts>(&Actor::cli(), Scope::Global).await.expect("permit");
     let elsewhere = NewSchedule { drill_host: None, ..weekly };
-    stage.console.edit_schedule(&stage.manage().await, &schedule.id, elsewhere).await.expect("edited");
-    stage.console.forget_host(&manage, &host.id).await.expect("nothing needs it");
-    let kept = stage.console.drill_of(&view, &failed.id).await.expect("it outlives its host");
+    stage.console.backups.edit_schedule(&stage.manage().await, &schedule.id, elsewhere).await.expect("edited");
+    stage.console.hosts.forget_host(&manage, &host.id).await.expect("nothing needs it");
+    let kept = stage.console.backups.drill_of(&view, &failed.id).await.expect("it outlives its host");
     assert_eq!((kept.host, kept.host_name.as_str()), (None, "gone"));
     stage.console.stop().await;
 }

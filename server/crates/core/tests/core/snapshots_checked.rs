@@ -6,7 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::stream;
-use quorate_core::snapshots::NewUpload;
+use quorate_core::backups::snapshots::NewUpload;
 use quorate_domain::{
     Problem, ProblemKind,
     snapshots::{Snapshot, SnapshotState},
@@ -32,16 +32,16 @@ fn mounted(stage: &Stage, disk: &Path) {
 }
 
 async fn downloads(stage: &Stage, row: &Snapshot) -> Result<(), Problem> {
-    stage.console.download_snapshot(&stage.read().await, &row.id).await.map(drop).map_err(Problem::from)
+    stage.console.backups.download_snapshot(&stage.read().await, &row.id).await.map(drop).map_err(Problem::from)
 }
 
 async fn deleted(stage: &Stage, row: &Snapshot, forget: bool) -> Result<(), Problem> {
-    stage.console.delete_snapshot(&stage.manage().await, &row.id, forget).await.map_err(Problem::from)
+    stage.console.backups.delete_snapshot(&stage.manage().await, &row.id, forget).await.map_err(Problem::from)
 }
 
 /// The row once it was checked again.
 async fn checked(stage: &Stage, row: &Snapshot) -> Snapshot {
-    let begun = stage.console.check_snapshot(&stage.manage().await, &row.id).await.expect("begun");
+    let begun = stage.console.backups.check_snapshot(&stage.manage().await, &row.id).await.expect("begun");
     until_some(PATIENCE, "it was checked", async || {
         let now = stage.row(&row.id).await;
         (now.problem != begun.problem || now.is_good()).then_some(now)
@@ -77,7 +77,8 @@ async fn a_disk_that_is_not_mounted_costs_no_snapshot_its_good_name() {
 async fn who_tries_a_vault_without_snapshots_does_not_make_its_mount_point_the_vault() {
     let stage = Stage::raise(1, 0).await;
     let vault = stage.vault().await;
-    let tried = async || stage.console.try_vault(&stage.manage().await, &vault.id).await.expect("tried").problem;
+    let tried =
+        async || stage.console.backups.try_vault(&stage.manage().await, &vault.id).await.expect("tried").problem;
     assert_eq!(tried().await, "");
     let disk = unmounted(&stage);
     let problem = tried().await;
@@ -123,7 +124,7 @@ async fn a_failed_one_that_is_whole_after_all_is_good_again_and_one_that_is_not_
     assert_eq!((good.state, good.problem.as_str(), &good.sha256), (SnapshotState::Good, "", &row.sha256));
     downloads(&stage, &row).await.expect("good again");
     assert_eq!(stage.audited(&row.name).await.iter().filter(|action| *action == "snapshot.check").count(), 2);
-    let again = stage.console.check_snapshot(&stage.manage().await, &row.id).await.map_err(Problem::from);
+    let again = stage.console.backups.check_snapshot(&stage.manage().await, &row.id).await.map_err(Problem::from);
     assert!(again.is_err_and(|problem| problem.title.contains("did not fail")));
     // Of one that never was good, only its manifest knows what it was to be.
     stage.not_ended(&good).await;
@@ -135,7 +136,7 @@ async fn a_failed_one_that_is_whole_after_all_is_good_again_and_one_that_is_not_
     // And of an upload, for which cluster it came.
     let new = NewUpload { cluster: Some(orders::record(&stage.etcd).id), ..NewUpload::default() };
     let body = stream::iter([Ok::<_, std::io::Error>(Bytes::from(whole))]);
-    let brought = stage.console.upload_snapshot(&stage.manage().await, new, body).await.expect("taken in");
+    let brought = stage.console.backups.upload_snapshot(&stage.manage().await, new, body).await.expect("taken in");
     stage.not_ended(&brought).await;
     let mut tx = stage.store.begin().await.expect("a change");
     tx.fail_snapshot(&brought.id, "its vault did not answer").await.expect("failed");

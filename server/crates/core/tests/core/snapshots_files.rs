@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use quorate_core::{
     Actor, Permit, act,
-    snapshots::{NewUpload, Wanted},
+    backups::snapshots::{NewUpload, Wanted},
 };
 use quorate_domain::{
     Problem, ProblemKind, Scope,
@@ -15,11 +15,11 @@ use quorate_store::SnapshotFilter;
 use quorate_testkit::{etcd::PATIENCE, until::until_some};
 
 async fn read(stage: &Stage) -> Permit<act::ReadSnapshots> {
-    stage.console.permit(&Actor::cli(), Scope::Global).await.expect("permit")
+    stage.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")
 }
 
 async fn downloaded(stage: &Stage, row: &Snapshot, wanted: Wanted) -> Vec<u8> {
-    let download = stage.console.download_snapshot(&read(stage).await, &row.id).await.expect("a download");
+    let download = stage.console.backups.download_snapshot(&read(stage).await, &row.id).await.expect("a download");
     assert_eq!((download.bytes(), download.name()), (row.bytes.0, row.name.as_str()));
     assert_eq!(download.tag(), format!("\"{}\"", row.sha256));
     let chunks: Vec<_> = download.read(wanted).await.expect("begun").collect().await;
@@ -31,10 +31,10 @@ fn stalled(stage: &Stage, bytes: &[u8]) -> tokio::task::JoinHandle<Result<Snapsh
     let (console, piece) = (stage.console.clone(), Bytes::copy_from_slice(bytes));
     let cluster = Some(orders::record(&stage.etcd).id);
     tokio::spawn(async move {
-        let permit = console.permit(&Actor::cli(), Scope::Global).await.expect("permit");
+        let permit = console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
         let new = NewUpload { cluster, ..NewUpload::default() };
         let body = stream::iter([Ok::<_, std::io::Error>(piece)]).chain(stream::pending());
-        console.upload_snapshot(&permit, new, body).await.map_err(Problem::from)
+        console.backups.upload_snapshot(&permit, new, body).await.map_err(Problem::from)
     })
 }
 
@@ -44,7 +44,7 @@ async fn brought(stage: &Stage, bytes: &[u8], announced: Option<u64>, of: &str) 
     let new = NewUpload { cluster, vault: None, name: of.into(), bytes: announced };
     let pieces: Vec<Result<Bytes, std::io::Error>> =
         bytes.chunks(60_000).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
-    stage.console.upload_snapshot(&stage.manage().await, new, stream::iter(pieces)).await.map_err(Problem::from)
+    stage.console.backups.upload_snapshot(&stage.manage().await, new, stream::iter(pieces)).await.map_err(Problem::from)
 }
 
 async fn rows(stage: &Stage) -> usize {
@@ -60,8 +60,8 @@ async fn a_download_comes_in_parts_is_told_once_and_is_what_lies_in_the_vault() 
     let mut parts = downloaded(&stage, &row, Wanted::Part(0..half)).await;
     parts.extend(downloaded(&stage, &row, Wanted::Part(half..row.bytes.0)).await);
     assert!(parts == whole, "two halves are the whole");
-    let audit = stage.console.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let page = stage.console.audit_page(&audit, None, 100).await.expect("a page");
+    let audit = stage.console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let page = stage.console.audit.audit_page(&audit, None, 100).await.expect("a page");
     let told = page.events.iter().filter(|event| event.action == "snapshot.download" && event.object == row.name);
     assert_eq!(told.count(), 1, "the second half belongs to the first");
     stage.console.stop().await;
@@ -75,11 +75,11 @@ async fn a_file_that_is_gone_or_shorter_is_not_a_good_snapshot_any_more() {
     file.set_len(cut.bytes.0 - 1).expect("cut");
     std::fs::remove_file(stage.vault_dir().join(&gone.name)).expect("removed");
     for row in [cut, gone] {
-        let refused = stage.console.download_snapshot(&read(&stage).await, &row.id).await.map(drop);
+        let refused = stage.console.backups.download_snapshot(&read(&stage).await, &row.id).await.map(drop);
         assert!(refused.is_err());
         let now = stage.store.snapshot(&row.id).await.expect("read").expect("a row");
         assert_eq!(now.state, SnapshotState::Failed, "{}", now.problem);
-        let again = stage.console.download_snapshot(&read(&stage).await, &row.id).await.map(drop);
+        let again = stage.console.backups.download_snapshot(&read(&stage).await, &row.id).await.map(drop);
         assert_eq!(again.map_err(Problem::from).expect_err("not good").kind, ProblemKind::Conflict);
     }
     stage.console.stop().await;
@@ -156,7 +156,7 @@ async fn an_upload_is_cancelled_by_whoever_looks_at_the_list_and_ends_with_the_c
     let row = until_some(PATIENCE, "the upload is on its way", coming).await;
     let orders = orders::record(&stage.etcd).id;
     assert_eq!((&row.cluster, row.whose()), (&None, Some(&orders)), "it claims nothing, and is not everybody's");
-    stage.console.cancel_snapshot(&stage.taking().await, &row.id).await.expect("cancelled");
+    stage.console.backups.cancel_snapshot(&stage.taking().await, &row.id).await.expect("cancelled");
     let told = upload.await.expect("answered").expect_err("cancelled");
     assert!(told.kind == ProblemKind::Conflict && told.title.contains("was cancelled"), "{told:?}");
     assert_eq!((rows(&stage).await, stage.files()), (1, files.clone()));

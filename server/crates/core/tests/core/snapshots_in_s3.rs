@@ -7,8 +7,8 @@ use crate::{
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use quorate_core::{
-    snapshots::{NewUpload, Wanted},
-    vaults::NewVaultSecrets,
+    backups::snapshots::{NewUpload, Wanted},
+    backups::storage::NewVaultSecrets,
 };
 use quorate_domain::{
     Problem, ProblemKind, SecretId, VaultId,
@@ -41,7 +41,7 @@ fn place(address: SocketAddr, prefix: &str) -> VaultPlace {
 async fn made(stage: &Stage, name: &str, place: VaultPlace, secret: &str) -> Result<Vault, Problem> {
     let new = NewVault { name: name.into(), place, budget: None, recipient: None };
     let secrets = NewVaultSecrets { secret_access_key: Some(secret.into()), ..Default::default() };
-    stage.console.create_vault(&stage.manage().await, new, secrets).await.map_err(Problem::from)
+    stage.console.backups.create_vault(&stage.manage().await, new, secrets).await.map_err(Problem::from)
 }
 
 /// The vault `far`, in the folder `one` of the bucket.
@@ -54,7 +54,7 @@ fn objects(server: &Server) -> PathBuf {
 }
 
 async fn taken(stage: &Stage, vault: &Vault) -> Snapshot {
-    let begun = stage.console.take_snapshot(&stage.taking().await, Some(&vault.id)).await.expect("begun");
+    let begun = stage.console.backups.take_snapshot(&stage.taking().await, Some(&vault.id)).await.expect("begun");
     stage.ended(&begun.id).await
 }
 
@@ -62,7 +62,7 @@ async fn brought(stage: &Stage, vault: &Vault, bytes: &[u8], announced: Option<u
     let new = NewUpload { cluster: None, vault: Some(vault.id.clone()), name: "old".into(), bytes: announced };
     let pieces: Vec<_> =
         bytes.chunks(60_000).map(|piece| Ok::<_, std::io::Error>(Bytes::copy_from_slice(piece))).collect();
-    stage.console.upload_snapshot(&stage.manage().await, new, stream::iter(pieces)).await.map_err(Problem::from)
+    stage.console.backups.upload_snapshot(&stage.manage().await, new, stream::iter(pieces)).await.map_err(Problem::from)
 }
 
 async fn rows(stage: &Stage) -> Vec<Snapshot> {
@@ -158,7 +158,7 @@ async fn soak_retention_waits_for_a_download_from_a_bucket() {
         drill_host: None,
         enabled: true,
     };
-    stage.console.create_schedule(&stage.manage().await, given).await.expect("a schedule");
+    stage.console.backups.create_schedule(&stage.manage().await, given).await.expect("a schedule");
     // All of them good, and gone through, so that nothing but retention and its readers decides.
     let proven = async |many: usize| {
         until_some(PATIENCE, "snapshots were taken and gone through", async || {
@@ -170,12 +170,13 @@ async fn soak_retention_waits_for_a_download_from_a_bucket() {
     };
     stage.clock.advance(2 * HOUR);
     let first = proven(1).await.remove(0);
-    let download = stage.console.download_snapshot(&stage.read().await, &first.id).await.expect("a download");
+    let download = stage.console.backups.download_snapshot(&stage.read().await, &first.id).await.expect("a download");
     let mut stream = download.read(Wanted::All).await.expect("begun");
     let mut bytes = stream.next().await.expect("bytes").expect("no error").len() as u64;
     stage.clock.advance(HOUR);
     proven(2).await;
-    let refused = stage.console.delete_snapshot(&stage.manage().await, &first.id, false).await.map_err(Problem::from);
+    let refused =
+        stage.console.backups.delete_snapshot(&stage.manage().await, &first.id, false).await.map_err(Problem::from);
     assert!(refused.expect_err("somebody reads it").title.contains("is being read"));
     while let Some(chunk) = stream.next().await {
         bytes += chunk.expect("nothing is taken away from a reader").len() as u64;
@@ -227,7 +228,7 @@ async fn a_store_that_does_not_answer_at_the_start_leaves_a_row_that_can_be_chec
     let row = stage.ended(&good.id).await;
     assert!(row.state == SnapshotState::Failed && row.problem.contains("check it again"), "{}", row.problem);
     let _wire = Wire::at(address, server.address, 200_000_000, false).await;
-    stage.console.check_snapshot(&stage.manage().await, &good.id).await.expect("begun");
+    stage.console.backups.check_snapshot(&stage.manage().await, &good.id).await.expect("begun");
     until(PATIENCE, "it is good again", async || stage.row(&good.id).await.is_good()).await;
     assert_eq!(stage.row(&good.id).await.sha256, good.sha256);
     stage.console.stop().await;
@@ -248,16 +249,17 @@ async fn a_bucket_that_was_emptied_is_the_vaults_problem_and_not_that_of_every_s
     .await;
     let elsewhere = server.bucket().join("elsewhere");
     std::fs::rename(objects(&server), &elsewhere).expect("moved");
-    let refused = stage.console.download_snapshot(&stage.read().await, &row.id).await.map(drop).map_err(Problem::from);
+    let refused =
+        stage.console.backups.download_snapshot(&stage.read().await, &row.id).await.map(drop).map_err(Problem::from);
     assert!(refused.expect_err("gone").title.contains("Is it the right bucket and prefix"));
-    let deleted = stage.console.delete_snapshot(&stage.manage().await, &row.id, false).await;
+    let deleted = stage.console.backups.delete_snapshot(&stage.manage().await, &row.id, false).await;
     assert!(deleted.is_err() && stage.row(&row.id).await.is_good());
-    let tried = stage.console.try_vault(&stage.manage().await, &vault.id).await.expect("tried");
+    let tried = stage.console.backups.try_vault(&stage.manage().await, &vault.id).await.expect("tried");
     assert!(tried.problem.contains("Nothing of the vault far is found"), "{}", tried.problem);
     std::fs::remove_dir_all(objects(&server)).expect("what the try made");
     std::fs::rename(&elsewhere, objects(&server)).expect("moved back");
-    stage.console.download_snapshot(&stage.read().await, &row.id).await.map(drop).expect("there again");
-    let tried = stage.console.try_vault(&stage.manage().await, &vault.id).await.expect("tried");
+    stage.console.backups.download_snapshot(&stage.read().await, &row.id).await.map(drop).expect("there again");
+    let tried = stage.console.backups.try_vault(&stage.manage().await, &vault.id).await.expect("tried");
     assert_eq!(tried.problem, "");
     // Two vaults in one place of a bucket are refused like two in one folder.
     for prefix in ["one", "", "/one/within/"] {

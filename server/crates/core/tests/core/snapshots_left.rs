@@ -4,7 +4,7 @@ use crate::{orders, snapshots::Stage};
 use bytes::Bytes;
 use futures::stream;
 use nix::{fcntl::OFlag, sys::stat::Mode, unistd::mkfifo};
-use quorate_core::snapshots::NewUpload;
+use quorate_core::backups::snapshots::NewUpload;
 use quorate_domain::{
     Problem, ProblemKind,
     snapshots::{Snapshot, SnapshotState},
@@ -39,7 +39,7 @@ async fn an_upload_that_was_whole_is_its_clusters_too() {
     let whole = std::fs::read(stage.vault_dir().join(&own.name)).expect("the file");
     let new = NewUpload { cluster: Some(orders::record(&stage.etcd).id), ..NewUpload::default() };
     let body = stream::iter([Ok::<_, std::io::Error>(Bytes::from(whole))]);
-    let good = stage.console.upload_snapshot(&stage.manage().await, new, body).await.expect("taken in");
+    let good = stage.console.backups.upload_snapshot(&stage.manage().await, new, body).await.expect("taken in");
     stage.not_ended(&good).await;
     let stage = stage.again().await;
     assert_eq!(known(stage.row(&good.id).await), known(good));
@@ -78,7 +78,8 @@ async fn a_disk_that_hangs_keeps_no_console_from_starting_and_is_not_written_bef
     })
     .await;
     assert!(refused.title.contains("The vault local does not answer"), "{refused:?}");
-    let deleted = stage.console.delete_snapshot(&stage.manage().await, &good.id, false).await.map_err(Problem::from);
+    let deleted =
+        stage.console.backups.delete_snapshot(&stage.manage().await, &good.id, false).await.map_err(Problem::from);
     assert_eq!(deleted.expect_err("not looked through").kind, ProblemKind::Unavailable);
     assert_eq!(stage.row(&good.id).await.state, SnapshotState::Good);
     // It answers: what is there is no manifest, so nothing of that snapshot stays.

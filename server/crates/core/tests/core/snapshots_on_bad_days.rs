@@ -4,7 +4,7 @@
 use crate::snapshots::{MANY, Stage, files};
 use bytes::Bytes;
 use futures::stream;
-use quorate_core::{Actor, act, snapshots::NewUpload};
+use quorate_core::{Actor, act, backups::snapshots::NewUpload};
 use quorate_domain::{
     Problem, Scope,
     snapshots::{NewSchedule, NewVault, Origin, Retention, Snapshot, SnapshotState, VaultPlace},
@@ -37,7 +37,7 @@ async fn hourly(stage: &Stage) {
         drill_host: None,
         enabled: true,
     };
-    stage.console.create_schedule(&stage.manage().await, given).await.expect("a schedule");
+    stage.console.backups.create_schedule(&stage.manage().await, given).await.expect("a schedule");
 }
 
 async fn rows(stage: &Stage) -> Vec<Snapshot> {
@@ -65,9 +65,14 @@ async fn a_run_that_finds_nobody_for_ten_minutes_has_failed() {
     let mut stage = Stage::raise(1, 1).await;
     hourly(&stage).await;
     stage.etcd.member_mut(0).kill();
-    let view = stage.console.permit::<act::ViewClusters>(&Actor::cli(), stage.cluster()).await.expect("permit");
+    let view = stage.console.auth.permit::<act::ViewClusters>(&Actor::cli(), stage.cluster()).await.expect("permit");
     until(PATIENCE, "its loss is seen", async || {
-        stage.console.cluster(&view).await.is_ok_and(|view| view.members.iter().all(|member| !member.healthy()))
+        stage
+            .console
+            .clusters
+            .cluster(&view)
+            .await
+            .is_ok_and(|view| view.members.iter().all(|member| !member.healthy()))
     })
     .await;
     stage.clock.advance(HOUR);
@@ -136,8 +141,8 @@ fn small_disk() -> Option<PathBuf> {
 async fn vault_at(stage: &Stage, folder: &Path) -> quorate_domain::snapshots::Vault {
     let place = VaultPlace::Local { directory: folder.display().to_string() };
     let new = NewVault { name: "small".into(), place, budget: None, recipient: None };
-    let global = stage.console.permit(&Actor::cli(), Scope::Global).await.expect("permit");
-    stage.console.create_vault(&global, new, Default::default()).await.expect("a vault")
+    let global = stage.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
+    stage.console.backups.create_vault(&global, new, Default::default()).await.expect("a vault")
 }
 
 /// Not a test by itself: a console with a vault on a disk of 120 MiB, on which others write too.
@@ -152,13 +157,13 @@ async fn child_whose_disk_fills_up() {
     let whole = fs::read(stage.vault_dir().join(&own.name)).expect("the file");
     let new = NewUpload { vault: Some(vault.id.clone()), ..NewUpload::default() };
     let pieces: Vec<_> = whole.chunks(1 << 20).map(|p| Ok::<_, std::io::Error>(Bytes::copy_from_slice(p))).collect();
-    let full = stage.console.upload_snapshot(&stage.manage().await, new, stream::iter(pieces)).await;
+    let full = stage.console.backups.upload_snapshot(&stage.manage().await, new, stream::iter(pieces)).await;
     let full = full.map_err(Problem::from).expect_err("no room");
     assert!(full.title.contains("is full") && full.title.contains("free some space"), "{full:?}");
     assert_eq!(files(&folder), Vec::<String>::new());
     // One that fitted when it was begun.
     fs::remove_file(folder.with_file_name("others")).expect("room");
-    let begun = stage.console.take_snapshot(&stage.taking().await, Some(&vault.id)).await.expect("begun");
+    let begun = stage.console.backups.take_snapshot(&stage.taking().await, Some(&vault.id)).await.expect("begun");
     let part = folder.join(format!("{}.part", begun.name));
     until(PATIENCE, "it is being written", async || part.exists()).await;
     let mut others = fs::File::create(folder.with_file_name("others")).expect("others write");

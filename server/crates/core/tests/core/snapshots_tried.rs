@@ -3,7 +3,7 @@
 use crate::{console_backups::IDENTITY, orders, snapshots::Stage};
 use bytes::Bytes;
 use futures::stream;
-use quorate_core::{Actor, Config, Console, act, snapshots::NewUpload, vaults::NewVaultSecrets};
+use quorate_core::{Actor, Config, Console, act, backups::snapshots::NewUpload, backups::storage::NewVaultSecrets};
 use quorate_domain::{
     ClusterId, DrillId, Problem, ProblemKind, Scope, SnapshotId,
     cluster::ClusterRecord,
@@ -32,7 +32,7 @@ async fn nightly_drills(stage: &Stage) -> Schedule {
         drill_host: None,
         enabled: true,
     };
-    stage.console.create_schedule(&stage.manage().await, given).await.expect("a schedule")
+    stage.console.backups.create_schedule(&stage.manage().await, given).await.expect("a schedule")
 }
 
 /// The row once somebody has gone through it.
@@ -45,7 +45,7 @@ async fn gone_through(stage: &Stage, id: &SnapshotId) -> Snapshot {
 }
 
 async fn drills(stage: &Stage) -> Vec<Drill> {
-    stage.console.drills(&stage.view().await, None).await.expect("drills")
+    stage.console.backups.drills(&stage.view().await, None).await.expect("drills")
 }
 
 async fn ended(stage: &Stage, id: &DrillId) -> Drill {
@@ -80,11 +80,11 @@ async fn what_nobody_can_decrypt_is_not_tried_out_before_its_vault_has_the_ident
     let Vault { id, name, place, .. } = stage.vault().await;
     let sealed = NewVault { name, place, budget: None, recipient };
     let manage = stage.manage().await;
-    stage.console.edit_vault(&manage, &id, sealed.clone(), NewVaultSecrets::default()).await.expect("edited");
+    stage.console.backups.edit_vault(&manage, &id, sealed.clone(), NewVaultSecrets::default()).await.expect("edited");
     let row = stage.taken().await;
     assert_eq!((row.encrypted, row.locked, row.problem.as_str()), (true, true, ""));
-    let drill = stage.console.drill(&stage.taking().await, &row.id, &NewDrill::default()).await.map(drop);
-    let open = stage.console.open_snapshot(&stage.read().await, &row.id).await.map(drop);
+    let drill = stage.console.backups.drill(&stage.taking().await, &row.id, &NewDrill::default()).await.map(drop);
+    let open = stage.console.keys.open_snapshot(&stage.read().await, &row.id).await.map(drop);
     for refused in [drill, open] {
         let refused = Problem::from(refused.expect_err("nobody can read it"));
         assert!(refused.kind == ProblemKind::Conflict && refused.detail.contains("age identity"), "{refused:?}");
@@ -99,15 +99,15 @@ async fn what_nobody_can_decrypt_is_not_tried_out_before_its_vault_has_the_ident
         now.next_drill_at > Some(stage.clock_now())
     })
     .await;
-    let health = stage.console.backup_health(&stage.view().await).await.expect("health");
+    let health = stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert!(health.drills_off && !health.alarms(), "{health:?}");
     assert_eq!((drills(&stage).await.len(), stage.row(&row.id).await.problem), (0, String::new()));
 
     let secrets = NewVaultSecrets { identity: Some(identity), ..NewVaultSecrets::default() };
-    stage.console.edit_vault(&stage.manage().await, &id, sealed, secrets).await.expect("edited");
+    stage.console.backups.edit_vault(&stage.manage().await, &id, sealed, secrets).await.expect("edited");
     let stage = stage.again().await;
     gone_through(&stage, &row.id).await;
-    let begun = stage.console.drill(&stage.taking().await, &row.id, &NewDrill::default()).await.expect("begun");
+    let begun = stage.console.backups.drill(&stage.taking().await, &row.id, &NewDrill::default()).await.expect("begun");
     assert_eq!(ended(&stage, &begun.id).await.problem, "");
     stage.console.stop().await;
 }
@@ -136,10 +136,11 @@ async fn one_that_etcd_refuses_is_no_last_good_one() {
     tx.insert_snapshot(&broken).await.expect("inserted");
     tx.end_snapshot(&broken).await.expect("good");
     tx.commit().await.expect("commit");
-    let health = async || stage.console.backup_health(&stage.view().await).await.expect("health");
+    let health = async || stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert_eq!(health().await.last_good, Some(broken.at), "its bytes are right");
 
-    let begun = stage.console.drill(&stage.taking().await, &broken.id, &NewDrill::default()).await.expect("begun");
+    let begun =
+        stage.console.backups.drill(&stage.taking().await, &broken.id, &NewDrill::default()).await.expect("begun");
     let drill = ended(&stage, &begun.id).await;
     assert!(drill.problem.contains("etcd 3.5.16 does not"), "{}", drill.problem);
     let row =
@@ -194,12 +195,12 @@ async fn one_with_users_waits_for_a_login_and_is_not_fetched_again_before() {
     tx.set_snapshot_content(&id, None, None, "as it was").await.expect("set");
     tx.commit().await.expect("commit");
     let stage = stage.again().await;
-    let drill = stage.console.drill(&stage.taking().await, &own.id, &NewDrill::default()).await.expect("begun");
+    let drill = stage.console.backups.drill(&stage.taking().await, &own.id, &NewDrill::default()).await.expect("begun");
     assert_eq!(ended(&stage, &drill.id).await.problem, "");
     assert_eq!(stage.row(&id).await.problem, "as it was", "nothing is new");
 
-    let permit = stage.console.permit::<act::RunDangerous>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let access = stage.console.keep_access(&permit, &secured.with_login()).await.expect("kept");
+    let permit = stage.console.auth.permit::<act::RunDangerous>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let access = stage.console.clusters.keep_access(&permit, &secured.with_login()).await.expect("kept");
     let cluster = ClusterId::from_random([8; 10]);
     let known = ClusterRecord {
         id: cluster.clone(),
@@ -224,7 +225,7 @@ async fn a_drill_that_was_cut_off_is_begun_anew_once_and_uploads_are_none_of_a_s
     let bytes = fs::read(stage.vault_dir().join(&own.name)).expect("the file");
     let new = NewUpload { cluster: own.cluster.clone(), ..NewUpload::default() };
     let body = stream::iter([Ok::<_, std::io::Error>(Bytes::from(bytes))]);
-    let brought = stage.console.upload_snapshot(&stage.manage().await, new, body).await.expect("taken in");
+    let brought = stage.console.backups.upload_snapshot(&stage.manage().await, new, body).await.expect("taken in");
     assert!(brought.at > own.at);
 
     let cut = running(&stage, 1, &own).await;
@@ -234,7 +235,7 @@ async fn a_drill_that_was_cut_off_is_begun_anew_once_and_uploads_are_none_of_a_s
     let anew = drills(&stage).await.remove(0);
     assert!(anew.id != cut.id && anew.actor == "anna" && anew.snapshot == own.id, "{anew:?}");
     assert_eq!(ended(&stage, &anew.id).await.problem, "");
-    let health = stage.console.backup_health(&stage.view().await).await.expect("health");
+    let health = stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert!(!health.alarms(), "{health:?}");
 
     // What cuts off twice may be what ends consoles.
@@ -277,7 +278,7 @@ async fn a_first_look_that_did_not_work_is_tried_again() {
     })
     .await;
     assert!(row.problem.starts_with("What is in it could not be gone through") && !row.refused, "{}", row.problem);
-    let health = stage.console.backup_health(&stage.view().await).await.expect("health");
+    let health = stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert_eq!((health.last_good, health.problem.as_str()), (Some(row.at), ""), "that says nothing about it");
     stage.console.stop().await;
     let _ = fs::remove_dir_all(&programs);

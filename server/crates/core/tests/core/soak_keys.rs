@@ -44,14 +44,14 @@ async fn a_million_keys_come_back_from_the_largest_format() {
     // One line of 260 MiB.
     let format = FileFormat::Etcdctl;
     let query = ExportQuery { prefix: Key::default(), exact: false, revision: None, format, reveal: false };
-    let export = stage.console.export_keys(&read, &query).await.expect("an export");
+    let export = stage.console.keys.export_keys(&read, &query).await.expect("an export");
     assert_eq!(export.keys, Wide(KEYS as u64));
-    let file = stage.console.keep_key_file(&write, "all", None, export.parts).await.expect("kept");
+    let file = stage.console.keys.keep_key_file(&write, "all", None, export.parts).await.expect("kept");
     assert_eq!(file.keys, Wide(KEYS as u64));
     let mut query = PreviewQuery { mode: ImportMode::Overwrite, ..PreviewQuery::default() };
     let (mut looked, mut same, mut answers) = (0, 0, 0);
     loop {
-        let told = stage.console.preview_import(&write, &file.id, &query).await.expect("a preview");
+        let told = stage.console.keys.preview_import(&write, &file.id, &query).await.expect("a preview");
         (looked, same, answers) = (looked + told.looked.0, same + told.same.0, answers + 1);
         query.from = told.next;
         if query.from.is_none() {

@@ -13,11 +13,11 @@ fn at(name: &str, directory: &Path) -> NewVault {
 }
 
 async fn made(stage: &Stage, new: NewVault) -> Result<Vault, Problem> {
-    stage.console.create_vault(&stage.manage().await, new, Default::default()).await.map_err(Problem::from)
+    stage.console.backups.create_vault(&stage.manage().await, new, Default::default()).await.map_err(Problem::from)
 }
 
 async fn moved(stage: &Stage, id: &VaultId, new: NewVault) -> Result<Vault, Problem> {
-    stage.console.edit_vault(&stage.manage().await, id, new, Default::default()).await.map_err(Problem::from)
+    stage.console.backups.edit_vault(&stage.manage().await, id, new, Default::default()).await.map_err(Problem::from)
 }
 
 #[tokio::test]

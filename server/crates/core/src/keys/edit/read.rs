@@ -1,7 +1,10 @@
 //! Reading keys through whichever member answers. Invariant: what is read is confirmed by a majority; a member that is silent
 //! is left for another one, and a refusal of etcd's is nobody's silence.
 
-use crate::{console::Console, error::CoreError, keys::client::key_problem};
+use crate::{
+    error::CoreError,
+    keys::{Keys, client::key_problem},
+};
 use quorate_domain::{ClusterId, ids::LeaseId, keys::KeyMeta, wide::Wide};
 use quorate_etcd::{EtcdError, Pair, Range, RangeReply};
 use std::time::Duration;
@@ -14,7 +17,7 @@ pub(in crate::keys) enum Unread {
     /// etcd, or the way to it.
     Etcd(EtcdError),
     /// The console, or nobody to ask.
-    Console(CoreError),
+    Keys(CoreError),
 }
 
 impl Unread {
@@ -27,12 +30,12 @@ impl From<Unread> for CoreError {
     fn from(unread: Unread) -> Self {
         match unread {
             Unread::Etcd(error) => key_problem(error),
-            Unread::Console(error) => error,
+            Unread::Keys(error) => error,
         }
     }
 }
 
-impl Console {
+impl Keys {
     /// Reads a range, asking another member when one is silent or follows no leader.
     pub(in crate::keys) async fn read_range(&self, cluster: &ClusterId, range: &Range) -> Result<RangeReply, Unread> {
         self.ask_members(cluster, async |client| client.range(range, ANSWER).await).await

@@ -6,9 +6,11 @@ use super::read::{ANSWER, Unread, meta_of, wide};
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    console::Console,
     error::{CoreError, chain},
-    keys::client::{ELECTING, key_problem},
+    keys::{
+        Keys,
+        client::{ELECTING, key_problem},
+    },
 };
 use quorate_domain::{
     ClusterId, Problem, ProblemKind,
@@ -67,17 +69,17 @@ enum Sent {
     Unknown(CoreError),
 }
 
-impl Console {
+impl Keys {
     /// Logs a change, sends it, and says what became of it. Goes on to its end when whoever asked is gone, so that what became
     /// of it is noted.
     pub(in crate::keys) async fn send_edit(&self, edit: Edit) -> Result<EditAnswer, CoreError> {
-        let console = self.clone();
-        let sending = tokio::spawn(async move { console.log_and_send(&edit).await });
+        let service = self.clone();
+        let sending = tokio::spawn(async move { service.log_and_send(&edit).await });
         sending.await.map_err(|e| CoreError::caused("a change of a key broke off", e))?
     }
 
     async fn log_and_send(&self, edit: &Edit) -> Result<EditAnswer, CoreError> {
-        let object = self.key_object(&edit.cluster, &edit.key).await?;
+        let object = self.audit.key_object(&edit.cluster, &edit.key).await?;
         let undo = self.log_edit(edit, &object).await?;
         let row = |outcome, said: &str| edit.row(&object, outcome, said);
         match self.send(edit).await {
@@ -103,7 +105,7 @@ impl Console {
                 Err(error)
             }
             Sent::Unknown(error) => {
-                self.record(row(AuditOutcome::Failed, &error.to_string())).await?;
+                self.audit.record(row(AuditOutcome::Failed, &error.to_string())).await?;
                 Err(error)
             }
         }
@@ -117,7 +119,7 @@ impl Console {
         revision: i64,
         row: AuditDraft,
     ) -> Result<(), CoreError> {
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         if let Some(id) = undo {
             match tx.set_key_undo_revision(id, wide(revision)).await {
                 // There is no room for it any more, or its time is over.
@@ -128,7 +130,7 @@ impl Console {
         if let Some(id) = &edit.takes_back {
             tx.delete_key_undo(id).await?;
         }
-        row.write(&mut tx, self.0.clock.now()).await?;
+        row.write(&mut tx, self.clock.now()).await?;
         Ok(tx.commit().await?)
     }
 
@@ -152,8 +154,8 @@ impl Console {
     /// Keeps what is there and writes the first audit row, before anything is sent.
     async fn log_edit(&self, edit: &Edit, object: &str) -> Result<Option<KeyUndoId>, CoreError> {
         let hours = self.key_settings_of(&edit.cluster).await?.undo_hours;
-        let now = self.0.clock.now();
-        let mut tx = self.0.store.begin().await?;
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
         let kept = edit.before.as_ref().filter(|_| edit.keep && hours > 0);
         let id = match kept {
             None => None,
@@ -184,11 +186,11 @@ impl Console {
     }
 
     async fn drop_kept(&self, undo: Option<&KeyUndoId>, row: AuditDraft) -> Result<(), CoreError> {
-        let mut tx = self.0.store.begin().await?;
+        let mut tx = self.store.begin().await?;
         if let Some(id) = undo {
             tx.delete_key_undo(id).await?;
         }
-        row.write(&mut tx, self.0.clock.now()).await?;
+        row.write(&mut tx, self.clock.now()).await?;
         Ok(tx.commit().await?)
     }
 

@@ -1,0 +1,142 @@
+//! Single sign-on with OpenID Connect (authorization code with PKCE). A user is identified by issuer and subject, never
+//! by name or email. Groups set the role at each login, and a refused login is audited.
+//!
+//! What applies to whoever comes this way:
+//! - There is no password here. Where one is asked for again, the provider proves the person anew (`prompt=login`, and the moment
+//!   of that login is checked), or a code does, of whoever has a second factor here.
+//! - A second factor is the provider's to ask for: the console's policy (`login_policy`) is about passwords. Who has set one up in
+//!   the console gives a code of it all the same.
+//! - Whose groups match no more loses all sessions at the next try to log in; API tokens end when the user is disabled or deleted.
+//!
+//! The provider is asked anew at each login, so that a key that was changed there is known: `provider` speaks to it, over `http`;
+//! `attempt` is a login from the button to the way back, `arrive` finds or makes the user, `check` judges settings (pure). State,
+//! nonce and verifier of an attempt are the browser's to keep, signed (`users::browsers`).
+
+mod arrive;
+mod attempt;
+mod check;
+mod enrollment;
+mod http;
+mod provider;
+
+pub(crate) use attempt::Answers;
+pub use attempt::{Arrived, Begun, OidcAnswer, OidcAttempt};
+pub(crate) use enrollment::EnrollmentWindows;
+
+use crate::{
+    audit::AuditDraft,
+    auth::Auth,
+    error::CoreError,
+    permit::{Permit, act},
+};
+use provider::{Proved, Provider, Refusal};
+use quorate_domain::{
+    Problem, Role,
+    oidc::{Oidc, OidcSettings, OidcTried, PasswordsFor},
+};
+use secrecy::{ExposeSecret, SecretString};
+use std::sync::PoisonError;
+
+/// The name of the settings, and of the sealed client secret.
+const SETTING: &str = "oidc";
+/// Where the provider sends people back to, below the console's URL.
+pub const CALLBACK: &str = "/login/oidc/callback";
+
+impl Auth {
+    /// The settings of single sign-on.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn oidc(&self, _permit: &Permit<act::ViewUsers>) -> Result<Oidc, CoreError> {
+        let has_secret = self.store.sealed_setting(SETTING).await?.is_some();
+        Ok(Oidc { settings: self.oidc_settings().await?, has_secret, redirect_uri: self.redirect_uri() })
+    }
+
+    /// Changes them. A secret that is none stays as it is, an empty one is forgotten; one that is kept is never sent to another
+    /// issuer than the one it was given for. Who decides who is an admin could let anybody in, so it takes a password given lately.
+    ///
+    /// # Errors
+    /// `Invalid` at fields; `Reauthenticate`.
+    pub async fn set_oidc(
+        &self,
+        permit: &Permit<act::ManageUsers>,
+        settings: OidcSettings,
+        secret: Option<SecretString>,
+    ) -> Result<(), CoreError> {
+        check::check(&settings)?;
+        self.check_dangerous(permit.actor(), "single sign-on").await?;
+        let before = self.oidc_settings().await?;
+        self.secret_for(&before, &settings, secret.as_ref()).await?;
+        let mut tx = self.store.begin().await?;
+        match &secret {
+            None => {}
+            Some(secret) if secret.expose_secret().is_empty() => _ = tx.delete_setting(SETTING).await?,
+            Some(secret) => tx.set_sealed_setting(SETTING, secret).await?,
+        }
+        tx.set_setting(SETTING, &settings).await?;
+        let draft = AuditDraft::by(permit.actor(), "settings.single_sign_on", &settings.issuer);
+        draft.detail(&check::changes(&before, &settings, secret.is_some())).write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+
+    /// Asks a provider whether a login with these settings could work: its configuration, its keys, and whether it knows the
+    /// client. Changes nothing.
+    ///
+    /// # Errors
+    /// `Invalid` at the field that is wrong.
+    pub async fn try_oidc(
+        &self,
+        _permit: &Permit<act::ManageUsers>,
+        settings: OidcSettings,
+        secret: Option<SecretString>,
+    ) -> Result<OidcTried, CoreError> {
+        check::check(&OidcSettings { enabled: true, ..settings.clone() })?;
+        let secret = self.secret_for(&self.oidc_settings().await?, &settings, secret.as_ref()).await?;
+        let provider = Provider::discover(&settings, secret, &self.redirect_uri()).await.map_err(|no| no.at_field())?;
+        Ok(provider.tried(&settings).await.map_err(|no| no.at_field())?)
+    }
+
+    /// What the page of the login offers besides a password: the button's words, if there is one, and for whom passwords are.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn login_offer(&self) -> Result<Option<(String, PasswordsFor)>, CoreError> {
+        let settings = self.oidc_settings().await?;
+        Ok(settings.enabled.then_some((settings.label, settings.passwords)))
+    }
+
+    /// Whether a password opens anything to somebody of this role: passwords can be kept for admins.
+    pub(crate) async fn password_opens(&self, role: Role) -> Result<bool, CoreError> {
+        let settings = self.oidc_settings().await?;
+        Ok(!settings.enabled || settings.passwords == PasswordsFor::Everyone || role == Role::Admin)
+    }
+
+    pub(crate) async fn oidc_settings(&self) -> Result<OidcSettings, CoreError> {
+        Ok(self.store.setting(SETTING).await?.unwrap_or_default())
+    }
+
+    /// Where the provider sends people back to.
+    fn redirect_uri(&self) -> String {
+        let serving = self.serving.read().unwrap_or_else(PoisonError::into_inner);
+        format!("{}{CALLBACK}", serving.url)
+    }
+
+    /// The secret that goes with `settings`: the given one, or the kept one if that was for the same issuer.
+    async fn secret_for(
+        &self,
+        before: &OidcSettings,
+        settings: &OidcSettings,
+        given: Option<&SecretString>,
+    ) -> Result<Option<SecretString>, CoreError> {
+        if let Some(given) = given {
+            return Ok(Some(given.clone()).filter(|given| !given.expose_secret().is_empty()));
+        }
+        let kept = self.store.sealed_setting(SETTING).await?;
+        if kept.is_some() && before.issuer != settings.issuer {
+            let why = "The secret that is kept belongs to another issuer; give the one of this provider";
+            return Err(Problem::field("client_secret", why).into());
+        }
+        Ok(kept)
+    }
+}

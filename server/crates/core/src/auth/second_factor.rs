@@ -1,0 +1,319 @@
+//! TOTP and recovery codes. Each code works once. Attempts are rate-limited from any address, and a correct password
+//! does not reset that limit.
+
+mod totp;
+
+use crate::{
+    actor::{Actor, Via},
+    audit::AuditDraft,
+    auth::{
+        Auth,
+        sessions::{HALFWAY_MILLIS, Halfway, LoggedIn},
+        users::{throttle::Tries, user_in},
+    },
+    error::CoreError,
+    permit::{Permit, act},
+    random,
+};
+use quorate_domain::{
+    Problem, ProblemKind, UserId,
+    audit::AuditOutcome,
+    users::{Enrolment, LoginPolicy, RecoveryCodes, SecondFactor},
+};
+use quorate_store::{SecondFactorRow, Tx, UserRow};
+use secrecy::{ExposeSecret, SecretString};
+
+/// How many recovery codes there are.
+const RECOVERY_CODES: usize = 10;
+/// The name of the setting.
+const POLICY: &str = "login_policy";
+/// What a wrong, spent or late code is told.
+const WRONG_CODE: &str = "This code is not right, or was used already; wait for the next one";
+
+impl Auth {
+    /// Ends a login that is halfway with a code, or with a recovery code.
+    ///
+    /// # Errors
+    /// `Invalid` at `code`; `Throttled`; `Unauthenticated` when the password has to be given anew.
+    pub async fn finish_login(
+        &self,
+        halfway: &Halfway,
+        code: &SecretString,
+        source: &str,
+    ) -> Result<LoggedIn, CoreError> {
+        let row = self.halfway_user(halfway, false).await?;
+        let failed = AuditDraft::of(&row.name, source, "session.login", &row.name);
+        let how = self.prove_code((&row.id, &row.name), code, failed).await?;
+        self.note_login(&row, source, &format!("with a {how}")).await?;
+        Ok(LoggedIn { user: row.id, auth_epoch: row.auth_epoch })
+    }
+
+    /// Begins to make the second factor that a login which is halfway asks for. Nothing counts before a code was given.
+    ///
+    /// # Errors
+    /// `Unauthenticated` when the password has to be given anew.
+    pub async fn enrol_halfway(&self, halfway: &Halfway) -> Result<Enrolment, CoreError> {
+        let row = self.halfway_user(halfway, true).await?;
+        self.enrol(&row.id, &row.name).await
+    }
+
+    /// Makes it count by its first code, and ends the login.
+    ///
+    /// # Errors
+    /// As [`Auth::finish_login`].
+    pub async fn finish_enrolment(
+        &self,
+        halfway: &Halfway,
+        code: &SecretString,
+        source: &str,
+    ) -> Result<(LoggedIn, RecoveryCodes), CoreError> {
+        let row = self.halfway_user(halfway, true).await?;
+        let draft = |action: &str| AuditDraft::of(&row.name, source, action, &row.name);
+        let codes = self.confirm((&row.id, &row.name), code, draft("second_factor.enrol")).await?;
+        self.note_login(&row, source, "with a new second factor").await?;
+        Ok((LoggedIn { user: row.id, auth_epoch: row.auth_epoch }, codes))
+    }
+
+    /// How the actor's own second factor stands.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn own_second_factor(&self, actor: &Actor) -> Result<SecondFactor, CoreError> {
+        let row = self.store.second_factor(&actor.user).await?;
+        let since = row.as_ref().and_then(|row| row.confirmed_at);
+        let recovery_codes = row.filter(|row| row.confirmed_at.is_some()).map_or(0, |row| row.recovery_codes);
+        let required = self.is_required(actor).await?;
+        Ok(SecondFactor { since, recovery_codes, required })
+    }
+
+    /// Begins to make the actor's own second factor.
+    ///
+    /// # Errors
+    /// `Reauthenticate`; `Conflict` when there is one.
+    pub async fn enrol_own(&self, actor: &Actor) -> Result<Enrolment, CoreError> {
+        self.check_enrollment(actor).await?;
+        self.enrol(&actor.user, &actor.name).await
+    }
+
+    /// Makes the actor's own second factor count by its first code.
+    ///
+    /// # Errors
+    /// `Invalid` at `code`; `Throttled`; `Reauthenticate`; `Conflict` when there is nothing to confirm.
+    pub async fn confirm_own(&self, actor: &Actor, code: &SecretString) -> Result<RecoveryCodes, CoreError> {
+        self.check_enrollment(actor).await?;
+        let draft = AuditDraft::by(actor, "second_factor.enrol", &actor.name);
+        self.confirm((&actor.user, &actor.name), code, draft).await
+    }
+
+    /// Fresh recovery codes for the actor, in place of those before.
+    ///
+    /// # Errors
+    /// `Reauthenticate`; `Conflict` without a second factor.
+    pub async fn renew_recovery_codes(&self, actor: &Actor) -> Result<RecoveryCodes, CoreError> {
+        self.check_own(actor, "second_factor.renew_codes").await?;
+        if !self.has_second_factor(&actor.user).await? {
+            return Err(CoreError::conflict("There are recovery codes only beside a second factor; set one up first"));
+        }
+        let mut tx = self.store.begin().await?;
+        let codes = new_codes(&mut tx, &actor.user).await?;
+        let draft = AuditDraft::by(actor, "second_factor.renew_codes", &actor.name);
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(codes)
+    }
+
+    /// Takes the actor's own second factor away.
+    ///
+    /// # Errors
+    /// `Reauthenticate`; `Conflict` while the console asks the actor for one.
+    pub async fn remove_own_second_factor(&self, actor: &Actor) -> Result<(), CoreError> {
+        self.check_own(actor, "second_factor.remove").await?;
+        if self.is_required(actor).await? {
+            let stays = Problem::new(ProblemKind::Conflict, "This console asks you for a second factor, so it stays");
+            let how = "To move to another device, let an admin reset it: the next login makes a new one.";
+            return Err(stays.with_detail(how).into());
+        }
+        let mut tx = self.store.begin().await?;
+        if !tx.delete_second_factor(&actor.user).await? {
+            return Err(CoreError::conflict("There is no second factor to remove"));
+        }
+        let draft = AuditDraft::by(actor, "second_factor.remove", &actor.name);
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+
+    /// Takes a user's second factor away, for one who lost it; all sessions of the user end.
+    ///
+    /// # Errors
+    /// `NotFound`; `Conflict` for a user without one, and for oneself; `Reauthenticate`.
+    pub async fn reset_second_factor(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {
+        if *user == permit.actor().user {
+            return Err(CoreError::conflict("This is you: remove your second factor under Settings instead"));
+        }
+        self.check_person(permit.actor(), "second_factor.reset", user.as_str()).await?;
+        let mut tx = self.store.begin().await?;
+        let row = user_in(&mut tx, user).await?;
+        if !tx.delete_second_factor(user).await? {
+            return Err(CoreError::conflict(format!("{} has no second factor", row.name)));
+        }
+        tx.raise_epoch(user).await?;
+        tx.delete_sessions_of(user).await?;
+        let draft = AuditDraft::by(permit.actor(), "second_factor.reset", &row.name);
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+
+    /// What is asked of people who log in.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn login_policy(&self, _permit: &Permit<act::ViewUsers>) -> Result<LoginPolicy, CoreError> {
+        self.policy().await
+    }
+
+    /// Changes it; whoever is logged in stays so.
+    ///
+    /// # Errors
+    /// `Reauthenticate`.
+    pub async fn set_login_policy(
+        &self,
+        permit: &Permit<act::ManageUsers>,
+        policy: LoginPolicy,
+    ) -> Result<(), CoreError> {
+        self.check_person(permit.actor(), "settings.login_policy", "login").await?;
+        let mut tx = self.store.begin().await?;
+        tx.set_setting(POLICY, &policy).await?;
+        let detail = format!("second factor for {:?}", policy.second_factor).to_lowercase();
+        let draft = AuditDraft::by(permit.actor(), "settings.login_policy", "login").detail(&detail);
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+
+    /// Whether the console asks the actor for a second factor. It does so beside passwords only: of whoever has none the provider
+    /// asks what it wants.
+    async fn is_required(&self, actor: &Actor) -> Result<bool, CoreError> {
+        Ok(actor.password && self.policy().await?.second_factor.includes(&actor.rights))
+    }
+
+    pub(crate) async fn policy(&self) -> Result<LoginPolicy, CoreError> {
+        Ok(self.store.setting(POLICY).await?.unwrap_or_default())
+    }
+
+    pub(crate) async fn has_second_factor(&self, user: &UserId) -> Result<bool, CoreError> {
+        Ok(self.store.has_second_factor(user).await?)
+    }
+
+    /// Takes a code or a recovery code of a user, and spends it; answers which of them it was. A wrong one is the row `failed`.
+    ///
+    /// # Errors
+    /// `Throttled`, or `Invalid` at `code`.
+    pub(crate) async fn prove_code(
+        &self,
+        (user, name): (&UserId, &str),
+        code: &SecretString,
+        failed: AuditDraft,
+    ) -> Result<&'static str, CoreError> {
+        let tries = Tries::Codes { name };
+        self.begin_try_of(tries, Some(user)).await?;
+        let counting = self.counting(user).await?;
+        let mut tx = self.store.begin().await?;
+        let how = match counting {
+            None => None,
+            Some(row) => match totp::step_of(&row.key, code.expose_secret(), self.clock.now())? {
+                Some(step) => tx.spend_step(user, step).await?.then_some("code"),
+                None => {
+                    let hash = random::code_hash(code.expose_secret());
+                    tx.spend_recovery_code(user, &hash).await?.then_some("recovery code")
+                }
+            },
+        };
+        let Some(how) = how else {
+            tx.rollback().await?;
+            self.audit.record(failed.outcome(AuditOutcome::Failed).detail("wrong code")).await?;
+            return Err(Problem::field("code", WRONG_CODE).into());
+        };
+        tx.commit().await?;
+        self.login.throttle.succeeded(tries);
+        Ok(how)
+    }
+
+    async fn counting(&self, user: &UserId) -> Result<Option<SecondFactorRow>, CoreError> {
+        Ok(self.store.second_factor(user).await?.filter(|row| row.confirmed_at.is_some()))
+    }
+
+    async fn enrol(&self, user: &UserId, name: &str) -> Result<Enrolment, CoreError> {
+        let key = totp::new_key();
+        let enrolment = totp::enrolment(&key, name)?;
+        let mut tx = self.store.begin().await?;
+        if !tx.propose_second_factor(user, &key).await? {
+            return Err(CoreError::conflict("There is a second factor already; remove that one first"));
+        }
+        tx.commit().await?;
+        Ok(enrolment)
+    }
+
+    async fn confirm(
+        &self,
+        (user, name): (&UserId, &str),
+        code: &SecretString,
+        draft: AuditDraft,
+    ) -> Result<RecoveryCodes, CoreError> {
+        let tries = Tries::Codes { name };
+        self.begin_try_of(tries, Some(user)).await?;
+        let now = self.clock.now();
+        // In the change itself: another tab may propose another key at any time.
+        let mut tx = self.store.begin().await?;
+        let proposed = tx.second_factor(user).await?.filter(|row| row.confirmed_at.is_none());
+        let Some(proposed) = proposed else {
+            tx.rollback().await?;
+            return Err(CoreError::conflict("There is no second factor to confirm; begin anew"));
+        };
+        let Some(step) = totp::step_of(&proposed.key, code.expose_secret(), now)? else {
+            tx.rollback().await?;
+            self.audit.record(draft.outcome(AuditOutcome::Failed).detail("wrong code")).await?;
+            let why = "This code is not right: scan the code that this page shows, compare the clock of your device, and give \
+                       the code that is shown now";
+            return Err(Problem::field("code", why).into());
+        };
+        tx.confirm_second_factor(user, now, step).await?;
+        let codes = new_codes(&mut tx, user).await?;
+        draft.write(&mut tx, now).await?;
+        tx.commit().await?;
+        self.login.throttle.succeeded(tries);
+        Ok(codes)
+    }
+
+    /// The user of a login that is halfway, if it may still go on; `enrol` says for which of the two steps.
+    async fn halfway_user(&self, halfway: &Halfway, enrol: bool) -> Result<UserRow, CoreError> {
+        let over = self.clock.now() >= halfway.at.plus_millis(HALFWAY_MILLIS);
+        let row = self.store.user(&halfway.user).await?;
+        let good = |row: &UserRow| row.may_log_in() && row.auth_epoch == halfway.auth_epoch;
+        let row = row.filter(|row| !over && halfway.enrol == enrol && good(row));
+        row.ok_or_else(|| Problem::new(ProblemKind::Unauthenticated, "This took too long; log in again").into())
+    }
+
+    async fn check_enrollment(&self, actor: &Actor) -> Result<(), CoreError> {
+        if matches!(actor.via, Via::Session) && self.login.enrollment_windows.is_open(actor, self.clock.now()) {
+            return Ok(());
+        }
+        self.check_own(actor, "second_factor.enrol").await
+    }
+
+    /// Own accounts are for persons: a session whose password was given again.
+    async fn check_own(&self, actor: &Actor, action: &str) -> Result<(), CoreError> {
+        match actor.via {
+            Via::Session => self.check_person(actor, action, &actor.name).await,
+            _ => Err(Problem::new(ProblemKind::Forbidden, "The own account is changed in the browser").into()),
+        }
+    }
+}
+
+async fn new_codes(tx: &mut Tx, user: &UserId) -> Result<RecoveryCodes, CoreError> {
+    let codes: Vec<String> = (0..RECOVERY_CODES).map(|_| random::code()).collect();
+    let hashes: Vec<String> = codes.iter().map(|code| random::code_hash(code)).collect();
+    tx.set_recovery_codes(user, &hashes).await?;
+    Ok(RecoveryCodes { codes })
+}

@@ -1,0 +1,20 @@
+//! The console's listener and certificate, as reported by the server.
+
+use crate::{
+    auth::Auth,
+    permit::{Permit, act},
+};
+use quorate_domain::serving::Serving;
+use std::sync::PoisonError;
+
+impl Auth {
+    /// Notes how it is served from now on.
+    pub fn note_serving(&self, serving: Serving) {
+        *self.serving.write().unwrap_or_else(PoisonError::into_inner) = serving;
+    }
+
+    /// How it is served.
+    pub fn serving(&self, _permit: &Permit<act::ViewClusters>) -> Serving {
+        self.serving.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}

@@ -1,0 +1,158 @@
+//! One-time codes for the first admin and for invitations. Only a hash is stored. A code expires on use or after 30
+//! minutes, and its 80 bits make a rate limit unnecessary.
+
+use crate::{
+    audit::AuditDraft,
+    auth::{
+        Auth,
+        sessions::{Entered, LoggedIn, ProvedBy},
+        users::passwords,
+    },
+    error::CoreError,
+    random,
+};
+use quorate_domain::{
+    Problem, ProblemKind, Role, UserId,
+    audit::AuditOutcome,
+    users::{OneTimeCode, UserState, check_user_name},
+};
+use quorate_store::{CodePurpose, CodeRow, Tx, UserRow};
+use secrecy::{ExposeSecret, SecretString};
+
+/// How long a code is good.
+pub const CODE_MILLIS: i64 = 30 * 60 * 1000;
+
+impl Auth {
+    /// Whether nobody can log in yet because there is no person at all.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn setup_needed(&self) -> Result<bool, CoreError> {
+        Ok(no_person(&self.store.users().await?))
+    }
+
+    /// A fresh set-up code, which replaces the one before; none once there is a person.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn issue_setup_code(&self) -> Result<Option<OneTimeCode>, CoreError> {
+        let mut tx = self.store.begin().await?;
+        if !no_person(&tx.users().await?) {
+            return Ok(None);
+        }
+        tx.delete_codes_for_setup().await?;
+        let code = self.new_code(&mut tx, CodePurpose::Setup, None).await?;
+        tx.commit().await?;
+        Ok(Some(code))
+    }
+
+    /// Makes the first admin out of the set-up code.
+    ///
+    /// # Errors
+    /// `Invalid` at `code` (wrong, used or too old), `name` or `password`; `Conflict` when somebody else was first; `Throttled` when too
+    /// many come from that network at once.
+    pub async fn redeem_setup(
+        &self,
+        code: &SecretString,
+        name: &str,
+        password: SecretString,
+        source: &str,
+    ) -> Result<LoggedIn, CoreError> {
+        check_user_name(name).map_err(|why| Problem::field("name", why))?;
+        passwords::check_new(name, &password)?;
+        let turn = self.login.limiter.pass(source).await?;
+        let hash = self.login.passwords.hash(&password, Some(turn)).await?;
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
+        if tx.redeem_code(&random::code_hash(code.expose_secret()), CodePurpose::Setup, now).await?.is_none() {
+            drop(tx);
+            return Err(self.refuse_code("setup.redeem", source).await?);
+        }
+        if !no_person(&tx.users().await?) {
+            return Err(CoreError::conflict("The console is set up already; log in instead"));
+        }
+        let mut user = self.new_user(name, Role::Admin, UserState::Active, Some(hash));
+        user.last_login = Some(now);
+        tx.insert_user(&user).await?;
+        AuditDraft::of(name, source, "setup.redeem", name).detail("first admin").write(&mut tx, now).await?;
+        tx.commit().await?;
+        Ok(LoggedIn { user: user.id, auth_epoch: user.auth_epoch })
+    }
+
+    /// Lets an invited user, or one whose password was reset, choose a password. The second factor is asked for all the same.
+    ///
+    /// # Errors
+    /// `Invalid` at `code` or `password`, `Forbidden` where a password would open nothing, or `Throttled` when too many come from that
+    /// network at once; the code stays good then.
+    pub async fn redeem_invite(
+        &self,
+        code: &SecretString,
+        password: SecretString,
+        source: &str,
+    ) -> Result<Entered, CoreError> {
+        passwords::check_new("", &password)?;
+        let turn = self.login.limiter.pass(source).await?;
+        let hash = self.login.passwords.hash(&password, Some(turn)).await?;
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
+        let redeemed = tx.redeem_code(&random::code_hash(code.expose_secret()), CodePurpose::Invite, now).await?;
+        let invited = match redeemed.and_then(|row| row.user) {
+            Some(id) => {
+                let invited = |row: &UserRow| row.kind.logs_in() && row.state == UserState::Invited;
+                tx.user(&id).await?.filter(invited)
+            }
+            None => None,
+        };
+        let Some(user) = invited else {
+            drop(tx);
+            return Err(self.refuse_code("invite.redeem", source).await?);
+        };
+        passwords::check_new(&user.name, &password)?;
+        if !self.password_opens(user.role).await? {
+            let title = "Only admins log in with a password here, so this invitation opens nothing";
+            let how = "Log in with the button for single sign-on. If it says that another user has your name, ask an admin to \
+                       withdraw the invitation.";
+            return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(how).into());
+        }
+        tx.set_user_password(&user.id, Some(&hash)).await?;
+        let auth_epoch = tx.set_user_state(&user.id, UserState::Active).await?;
+        AuditDraft::of(&user.name, source, "invite.redeem", &user.name).write(&mut tx, now).await?;
+        tx.commit().await?;
+        // A code in place of the password is no second factor.
+        let row = UserRow { auth_epoch, state: UserState::Active, ..user };
+        let entered = self.entered(&row, ProvedBy::Password).await?;
+        if let Entered::In(_) = entered {
+            self.note_login(&row, source, "by invitation").await?;
+        }
+        Ok(entered)
+    }
+
+    /// An invite code for `user`, which replaces those before.
+    pub(crate) async fn new_invite(&self, tx: &mut Tx, user: &UserId) -> Result<OneTimeCode, CoreError> {
+        tx.delete_codes_of(user).await?;
+        self.new_code(tx, CodePurpose::Invite, Some(user.clone())).await
+    }
+
+    async fn new_code(
+        &self,
+        tx: &mut Tx,
+        purpose: CodePurpose,
+        user: Option<UserId>,
+    ) -> Result<OneTimeCode, CoreError> {
+        let code = random::code();
+        let expires_at = self.clock.now().plus_millis(CODE_MILLIS);
+        tx.insert_code(&CodeRow { hash: random::code_hash(&code), purpose, user, expires_at }).await?;
+        Ok(OneTimeCode { code, expires_at })
+    }
+
+    async fn refuse_code(&self, action: &str, source: &str) -> Result<CoreError, CoreError> {
+        self.audit.record_of_nobody(AuditDraft::of("nobody", source, action, "").outcome(AuditOutcome::Failed)).await?;
+        let why = "This code is not right, was used already, or is older than 30 minutes";
+        Ok(Problem::field("code", why).into())
+    }
+}
+
+/// A service user cannot be the one who sets the console up.
+fn no_person(users: &[UserRow]) -> bool {
+    !users.iter().any(|user| user.kind.logs_in())
+}

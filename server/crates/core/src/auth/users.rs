@@ -1,0 +1,413 @@
+//! Lists, invites, changes and disables users. Any loss of rights increases `auth_epoch` in the same transaction, which
+//! ends the user's sessions. The last active admin cannot be removed.
+
+mod browsers;
+mod cluster_roles;
+mod common;
+pub(crate) mod login_limiter;
+pub(crate) mod passwords;
+mod service;
+pub(crate) mod throttle;
+mod unlock;
+
+pub use browsers::{KNOWN_SECONDS, KnownBrowser};
+
+use crate::{
+    actor::Actor,
+    audit::AuditDraft,
+    auth::{
+        Auth,
+        oidc::{Answers, EnrollmentWindows},
+        sessions::{Entered, LoggedIn, ProvedBy},
+    },
+    error::CoreError,
+    permit::{Permit, act},
+    random,
+};
+use quorate_domain::{
+    ClusterId, ClusterRole, Problem, ProblemKind, Rights, Role, RoleIn, UserId,
+    audit::AuditOutcome,
+    users::{OneTimeCode, UserKind, UserState, UserSummary, check_user_name},
+};
+use quorate_store::{Tx, UserRow};
+use secrecy::SecretString;
+use throttle::Tries;
+use tokio::sync::OnceCell;
+
+/// What logging in needs besides the database.
+#[derive(Debug, Default)]
+pub(crate) struct LoginState {
+    pub(crate) passwords: passwords::Passwords,
+    pub(crate) throttle: throttle::Throttle,
+    pub(crate) limiter: login_limiter::LoginLimiter,
+    /// Apart from the others: a provider may say nothing for long, and nobody's password waits for that.
+    pub(crate) provider_limiter: login_limiter::LoginLimiter,
+    /// What browsers keep is signed with it.
+    pub(crate) browsers: OnceCell<SecretString>,
+    /// Answers of a provider that were taken.
+    pub(crate) answers: Answers,
+    pub(crate) enrollment_windows: EnrollmentWindows,
+}
+
+impl Auth {
+    /// All users, by name.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn users(&self, _permit: &Permit<act::ViewUsers>) -> Result<Vec<UserSummary>, CoreError> {
+        let mut clusters = self.store.all_cluster_roles().await?;
+        let factors = self.store.users_with_second_factor().await?;
+        let (tokens, vouched) =
+            (self.store.count_tokens(self.clock.now()).await?, self.store.users_with_identity().await?);
+        let summary = |row: UserRow| {
+            let (clusters, id) = (clusters.remove(&row.id).unwrap_or_default(), row.id.clone());
+            let tokens = tokens.get(&id).copied().unwrap_or_default();
+            UserSummary {
+                clusters,
+                second_factor: factors.contains(&id),
+                provider: vouched.contains(&id),
+                tokens,
+                ..summary(row)
+            }
+        };
+        Ok(self.store.users().await?.into_iter().map(summary).collect())
+    }
+
+    /// Makes a user who has to redeem the code to choose a password. One who is to be an admin takes the own password again.
+    ///
+    /// # Errors
+    /// `Invalid` name, or a role whose passwords open nothing; `Conflict` when the name is taken; `Reauthenticate`.
+    pub async fn invite_user(
+        &self,
+        permit: &Permit<act::ManageUsers>,
+        name: &str,
+        role: Role,
+    ) -> Result<OneTimeCode, CoreError> {
+        check_user_name(name).map_err(|why| Problem::field("name", why))?;
+        if !self.password_opens(role).await? {
+            let why =
+                "Only admins log in with a password here; others come in by single sign-on, without an invitation";
+            return Err(Problem::field("role", why).into());
+        }
+        if role == Role::Admin {
+            self.check_person(permit.actor(), "user.invite", name).await?;
+        }
+        let mut tx = self.store.begin().await?;
+        let user = self.new_user(name, role, UserState::Invited, None);
+        tx.insert_user(&user).await?;
+        let code = self.new_invite(&mut tx, &user.id).await?;
+        let draft = AuditDraft::by(permit.actor(), "user.invite", name).detail(&format!("as {role}"));
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(code)
+    }
+
+    /// Deletes a user, one who never used the invitation too; sessions, codes and tokens go along. What the user did stays in
+    /// the audit trail.
+    ///
+    /// # Errors
+    /// `NotFound`; `Conflict` for oneself and for the last active admin.
+    pub async fn delete_user(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        let row = user_in(&mut tx, user).await?;
+        if row.id == permit.actor().user {
+            return Err(CoreError::conflict("This is you: another admin has to delete your account"));
+        }
+        self.keep_an_admin(&mut tx, &row).await?;
+        tx.delete_user(user).await?;
+        let verb = if row.state == UserState::Invited { "user.withdraw" } else { "user.delete" };
+        AuditDraft::by(permit.actor(), verb, &row.name).write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+
+    /// Takes a user's password away, ends all sessions, and hands out a code to choose another; also renews the code
+    /// of an invitation that ran out. A disabled user stays disabled. Whoever has the code is that user, so the own password is asked
+    /// for again.
+    ///
+    /// # Errors
+    /// `NotFound`; `Conflict` for the last admin who can log in, for a service user, and for whoever has none because a provider
+    /// vouches or passwords are for admins only; `Reauthenticate`.
+    pub async fn reset_password(
+        &self,
+        permit: &Permit<act::ManageUsers>,
+        user: &UserId,
+    ) -> Result<OneTimeCode, CoreError> {
+        self.check_person(permit.actor(), "user.reset_password", user.as_str()).await?;
+        let mut tx = self.store.begin().await?;
+        let row = user_in(&mut tx, user).await?;
+        service::check_person(&row)?;
+        if row.id == permit.actor().user {
+            return Err(CoreError::conflict("Change your own password under Settings instead"));
+        }
+        if row.password_hash.is_none() && tx.identity_of(user).await?.is_some() {
+            let title = format!("{} logs in by single sign-on and has no password here", row.name);
+            return Err(CoreError::conflict(title));
+        }
+        if !self.password_opens(row.role).await? {
+            let title = format!("A password would open nothing to {}: only admins log in with one here", row.name);
+            let how =
+                "Others come in by single sign-on; delete this account first if it has the name that they have there.";
+            return Err(Problem::new(ProblemKind::Conflict, title).with_detail(how).into());
+        }
+        if row.state == UserState::Active {
+            self.keep_an_admin(&mut tx, &row).await?;
+            tx.set_user_state(user, UserState::Invited).await?;
+        }
+        tx.set_user_password(user, None).await?;
+        tx.delete_sessions_of(user).await?;
+        let code = self.new_invite(&mut tx, user).await?;
+        let draft = AuditDraft::by(permit.actor(), "user.reset_password", &row.name);
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(code)
+    }
+
+    /// Gives a user another role; all sessions end, tokens keep at most the new role. Making an admin takes the own password again.
+    ///
+    /// # Errors
+    /// `NotFound`; `Conflict` for the last active admin; `Reauthenticate`.
+    pub async fn set_role(
+        &self,
+        permit: &Permit<act::ManageUsers>,
+        user: &UserId,
+        role: Role,
+    ) -> Result<UserSummary, CoreError> {
+        if role == Role::Admin {
+            self.check_person(permit.actor(), "user.set_role", user.as_str()).await?;
+        }
+        let mut tx = self.store.begin().await?;
+        let row = user_in(&mut tx, user).await?;
+        if row.role != role {
+            if role != Role::Admin {
+                self.keep_an_admin(&mut tx, &row).await?;
+            }
+            tx.set_user_role(user, role).await?;
+            tx.delete_sessions_of(user).await?;
+            let detail = format!("{} to {role}", row.role);
+            let draft = AuditDraft::by(permit.actor(), "user.set_role", &row.name).detail(&detail);
+            draft.write(&mut tx, self.clock.now()).await?;
+        }
+        tx.commit().await?;
+        self.user_summary(user).await
+    }
+
+    /// Disables a user (all sessions and tokens are dead at once) or lets one log in again. An admin comes back only after the own
+    /// password was given again.
+    ///
+    /// # Errors
+    /// `NotFound`; `Conflict` for the last active admin; `Reauthenticate`.
+    pub async fn set_disabled(
+        &self,
+        permit: &Permit<act::ManageUsers>,
+        user: &UserId,
+        disabled: bool,
+    ) -> Result<UserSummary, CoreError> {
+        if !disabled && self.store.user(user).await?.is_some_and(|row| row.role == Role::Admin) {
+            self.check_person(permit.actor(), "user.enable", user.as_str()).await?;
+        }
+        let mut tx = self.store.begin().await?;
+        let row = user_in(&mut tx, user).await?;
+        let proves = row.password_hash.is_some() || tx.identity_of(user).await?.is_some();
+        let state = match (disabled, proves) {
+            (true, _) => UserState::Disabled,
+            (false, false) if row.kind == UserKind::Person => UserState::Invited,
+            (false, _) => UserState::Active,
+        };
+        if row.state != state {
+            if disabled {
+                self.keep_an_admin(&mut tx, &row).await?;
+            }
+            tx.set_user_state(user, state).await?;
+            tx.delete_sessions_of(user).await?;
+            let verb = if disabled { "user.disable" } else { "user.enable" };
+            AuditDraft::by(permit.actor(), verb, &row.name).write(&mut tx, self.clock.now()).await?;
+        }
+        tx.commit().await?;
+        self.user_summary(user).await
+    }
+
+    /// Changes the actor's own password, for whoever gives the one before and, with a second factor, a code. Every session of the
+    /// user ends; the answer says how far this proof goes towards a new one, as that of a login does.
+    ///
+    /// # Errors
+    /// `Invalid` at `current`, `code` or `password`; `Throttled`; `Conflict` when the account was changed meanwhile.
+    pub async fn change_password(
+        &self,
+        actor: &Actor,
+        current: SecretString,
+        code: Option<SecretString>,
+        new: SecretString,
+    ) -> Result<Entered, CoreError> {
+        passwords::check_new(&actor.name, &new)?;
+        let (row, how) = self.prove_anew(actor, &current, code, "user.change_password", "current").await?;
+        let hash = self.login.passwords.hash(&new, None).await?;
+        let mut tx = self.store.begin().await?;
+        // Hashing takes a while, in which an admin may have ended all sessions for a reason.
+        if tx.user(&actor.user).await?.is_none_or(|now| now.auth_epoch != row.auth_epoch) {
+            return Err(CoreError::conflict("Your account was changed in this moment; log in again"));
+        }
+        let auth_epoch = tx.set_user_password(&actor.user, Some(&hash)).await?;
+        tx.delete_sessions_of(&actor.user).await?;
+        let draft = AuditDraft::by(actor, "user.change_password", &actor.name).detail(how);
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        if how.is_empty() {
+            return self.entered(&UserRow { auth_epoch, ..row }, ProvedBy::Password).await;
+        }
+        Ok(Entered::In(LoggedIn { user: row.id, auth_epoch }))
+    }
+
+    /// The command line's way to make a user who can log in at once.
+    ///
+    /// # Errors
+    /// `Invalid` name or password, `Conflict` when the name is taken.
+    pub async fn add_user(&self, name: &str, role: Role, password: SecretString) -> Result<UserId, CoreError> {
+        check_user_name(name).map_err(|why| Problem::field("name", why))?;
+        passwords::check_new(name, &password)?;
+        let hash = self.login.passwords.hash(&password, None).await?;
+        let row = self.new_user(name, role, UserState::Active, Some(hash));
+        let mut tx = self.store.begin().await?;
+        tx.insert_user(&row).await?;
+        // Whoever got the code first would be a second admin that nobody asked for.
+        tx.delete_codes_for_setup().await?;
+        let draft = AuditDraft::by(&Actor::cli(), "user.add", name).detail(&format!("as {role}"));
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(row.id)
+    }
+
+    /// The id of the user of this name, for the command line.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn user_named(&self, name: &str) -> Result<UserId, CoreError> {
+        let row = self.store.user_by_name(name).await?;
+        Ok(row.ok_or_else(|| CoreError::not_found("user", name))?.id)
+    }
+
+    /// The id of the cluster of this name or id, for the command line.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn cluster_named(&self, name: &str) -> Result<ClusterId, CoreError> {
+        let found = self.store.clusters().await?.into_iter();
+        let mut found = found.filter(|record| record.id.as_str() == name || record.name.eq_ignore_ascii_case(name));
+        Ok(found.next().ok_or_else(|| CoreError::not_found("cluster", name))?.id)
+    }
+
+    /// The command line's way to give a user another password; all sessions end.
+    ///
+    /// # Errors
+    /// `NotFound`; `Invalid` password; `Conflict` for a service user.
+    pub async fn set_password(&self, name: &str, password: SecretString) -> Result<(), CoreError> {
+        let row = self.store.user_by_name(name).await?.ok_or_else(|| CoreError::not_found("user", name))?;
+        service::check_person(&row)?;
+        passwords::check_new(&row.name, &password)?;
+        let hash = self.login.passwords.hash(&password, None).await?;
+        let mut tx = self.store.begin().await?;
+        tx.set_user_password(&row.id, Some(&hash)).await?;
+        if row.state == UserState::Invited {
+            tx.set_user_state(&row.id, UserState::Active).await?;
+        }
+        tx.delete_sessions_of(&row.id).await?;
+        AuditDraft::by(&Actor::cli(), "user.set_password", &row.name).write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+
+    /// Proves the actor's password anew; answers the row it was right for. A wrong one is an audit row `action`.
+    ///
+    /// # Errors
+    /// `Throttled`, or `Invalid` at `field`.
+    pub(crate) async fn prove_password(
+        &self,
+        actor: &Actor,
+        password: &SecretString,
+        action: &str,
+        field: &str,
+    ) -> Result<UserRow, CoreError> {
+        let tries = Tries::Session { name: &actor.name, source: &actor.source };
+        self.begin_try(tries)?;
+        let row = self.store.user(&actor.user).await?;
+        let hash = row.as_ref().and_then(|row| row.password_hash.as_deref());
+        let right = self.login.passwords.verify(hash, password, None).await?;
+        if let Some(row) = row.filter(|_| right) {
+            self.login.throttle.succeeded(tries);
+            return Ok(row);
+        }
+        let draft = AuditDraft::by(actor, action, &actor.name).outcome(AuditOutcome::Failed);
+        self.audit.record(draft.detail("wrong password")).await?;
+        Err(Problem::field(field, "This is not your current password").into())
+    }
+
+    pub(crate) fn new_user(&self, name: &str, role: Role, state: UserState, hash: Option<String>) -> UserRow {
+        UserRow {
+            id: UserId::from_random(random::bytes()),
+            name: name.to_owned(),
+            kind: UserKind::Person,
+            role,
+            state,
+            password_hash: hash,
+            auth_epoch: 1,
+            created_at: self.clock.now(),
+            last_login: None,
+        }
+    }
+
+    /// What a user may, as the rows are now.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub(crate) async fn rights_of(&self, row: &UserRow) -> Result<Rights, CoreError> {
+        let clusters = self.store.cluster_roles(&row.id).await?;
+        let key_rules = self.store.key_rules(&row.id).await?;
+        Ok(Rights { clusters, key_rules, ..Rights::of(row.role) })
+    }
+
+    async fn user_summary(&self, user: &UserId) -> Result<UserSummary, CoreError> {
+        let row = self.store.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))?;
+        let clusters = self.store.cluster_roles(user).await?;
+        let second_factor = self.has_second_factor(user).await?;
+        let tokens = self.store.count_tokens(self.clock.now()).await?.get(user).copied().unwrap_or_default();
+        let provider = self.store.identity_of(user).await?.is_some();
+        Ok(UserSummary { clusters, second_factor, provider, tokens, ..summary(row) })
+    }
+
+    /// Refuses to take rights from `row` when nobody else could give them back, or when nobody else is an admin in every cluster
+    /// as `row` is. Only admins with a password count: on the day when the provider of single sign-on is down nobody else gets in.
+    pub(crate) async fn keep_an_admin(&self, tx: &mut Tx, row: &UserRow) -> Result<(), CoreError> {
+        let active_admin =
+            |user: &UserRow| user.role == Role::Admin && user.may_log_in() && user.password_hash.is_some();
+        if !active_admin(row) {
+            return Ok(());
+        }
+        let others = tx.users().await?.into_iter().filter(|user| user.id != row.id && active_admin(user));
+        let (mut other, mut whole) = (false, is_narrowed(&tx.cluster_roles(&row.id).await?));
+        for user in others {
+            (other, whole) = (true, whole || !is_narrowed(&tx.cluster_roles(&user.id).await?));
+        }
+        let what = match (other, whole) {
+            (true, true) => return Ok(()),
+            (false, _) => "the only admin who can log in with a password",
+            (true, false) => "the only admin who can log in with a password and is one in every cluster",
+        };
+        Err(CoreError::conflict(format!("{} is {what}; make another one first", row.name)))
+    }
+}
+
+/// Whether an admin with these roles in clusters is less than that somewhere.
+fn is_narrowed(roles: &[RoleIn]) -> bool {
+    roles.iter().any(|of| of.role != ClusterRole::Admin)
+}
+
+/// What the row alone says of a user.
+fn summary(row: UserRow) -> UserSummary {
+    let UserRow { id, name, kind, role, state, created_at, last_login, .. } = row;
+    let (clusters, second_factor, provider, tokens) = Default::default();
+    UserSummary { id, name, kind, role, clusters, second_factor, provider, state, created_at, last_login, tokens }
+}
+
+pub(crate) async fn user_in(tx: &mut Tx, user: &UserId) -> Result<UserRow, CoreError> {
+    tx.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))
+}

@@ -1,0 +1,16 @@
+//! Backups: snapshots, backup storage, restore drills and console backups.
+
+pub(crate) mod console_backups;
+pub mod drills;
+pub(crate) mod restore_marker;
+pub mod snapshots;
+pub mod storage;
+pub(crate) mod temporary_etcd;
+
+use crate::{audit::Audit, clusters::Clusters, context::area, hosts::Hosts};
+
+area! {
+    /// Snapshots, backup storage, drills and console backups.
+    Backups { audit: Audit, hosts: Hosts, clusters: Clusters }
+    state { snapshots: snapshots::SnapshotParts, throwaways: temporary_etcd::TemporaryEtcdState }
+}

@@ -1,0 +1,181 @@
+//! Backup storage inside the data directory follows that directory when it is moved, copied or restored elsewhere.
+
+use super::{DEFAULT_DIRECTORY, place_words};
+use crate::{audit::AuditDraft, backups::Backups, error::CoreError};
+use quorate_domain::snapshots::{SnapshotState, Vault, VaultPlace};
+use quorate_store::{SnapshotFilter, VaultRow};
+use quorate_vault::{Vault as Place, VaultSecrets};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::{fs, time::timeout};
+
+/// Setting: the data directory at the last start, and earlier ones that still contain backup storage.
+const DATA_DIRECTORIES: &str = "data_directories";
+/// A hung network mount must not block the start.
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Backups {
+    /// Updates the stored paths. Runs at startup, before any storage is used.
+    pub(crate) async fn relocate_vaults(&self) -> Result<(), CoreError> {
+        let mut former = self.former_data_directories().await?;
+        let mut rows = self.store.vaults().await?;
+        let mut moved = Vec::new();
+        for row in &mut rows {
+            if let Some(place) = self.new_place(&row.vault, &former).await? {
+                let detail = format!("from {} to {}", place_words(&row.vault.place), place_words(&place));
+                (row.vault.place, row.vault.problem) = (place, String::new());
+                moved.push((row.clone(), detail));
+            } else if relative_to(&row.vault, &former).is_some() {
+                tracing::warn!(vault = row.vault.name, "backup storage remains in a previous data directory");
+            }
+        }
+        former.retain(|old| rows.iter().filter_map(|row| directory(&row.vault)).any(|path| path.starts_with(old)));
+        // A path that is not UTF-8 cannot be stored, and cannot contain backup storage either.
+        former.extend(self.config.data_dir.to_str().map(PathBuf::from));
+        let mut tx = self.store.begin().await?;
+        for (row, detail) in &moved {
+            tx.update_vault(row).await?;
+            let draft = AuditDraft::by_console("vault.move", &row.vault.name).detail(detail);
+            draft.write(&mut tx, self.clock.now()).await?;
+        }
+        tx.set_setting(DATA_DIRECTORIES, &former).await?;
+        Ok(tx.commit().await?)
+    }
+
+    /// For commands. The path is not stored, because a running console may see the same directory under another path.
+    pub(crate) async fn at_current_location(&self, mut row: VaultRow) -> Result<VaultRow, CoreError> {
+        if let Some(place) = self.new_place(&row.vault, &self.former_data_directories().await?).await? {
+            row.vault.place = place;
+        }
+        Ok(row)
+    }
+
+    /// `None` if the storage is not affected, or if its files were left at the old path and are still usable there.
+    async fn new_place(&self, vault: &Vault, former: &[PathBuf]) -> Result<Option<VaultPlace>, CoreError> {
+        let Some((old, relative)) = directory(vault).zip(relative_to(vault, former)) else { return Ok(None) };
+        let new = VaultPlace::Local { directory: self.config.data_dir.join(relative).display().to_string() };
+        if self.store.vaults().await?.iter().any(|row| row.vault.place == new) {
+            return Ok(None);
+        }
+        let follows = async {
+            let Ok(place) = Place::open(&new, None, &VaultSecrets::default()) else { return false };
+            place.is_marked(&vault.id).await.unwrap_or(false) || fs::metadata(old).await.is_err()
+        };
+        let follows = timeout(DISK_TIMEOUT, follows).await.unwrap_or(false);
+        Ok(follows.then_some(new))
+    }
+
+    async fn former_data_directories(&self) -> Result<Vec<PathBuf>, CoreError> {
+        let mut directories: Vec<PathBuf> = match self.store.setting(DATA_DIRECTORIES).await? {
+            Some(recorded) => recorded,
+            None => self.unrecorded_data_directory().await?.into_iter().collect(),
+        };
+        directories.retain(|directory| *directory != self.config.data_dir);
+        Ok(directories)
+    }
+
+    /// Release 0.1.0 did not record its data directory. It is the parent of the default storage, unless a user changed that path.
+    async fn unrecorded_data_directory(&self) -> Result<Option<PathBuf>, CoreError> {
+        let store = &self.store;
+        let Some(VaultRow { vault, .. }) = store.vaults().await?.into_iter().next() else { return Ok(None) };
+        let Some(path) = directory(&vault).filter(|path| path.ends_with(DEFAULT_DIRECTORY)) else { return Ok(None) };
+        let mut is_default = !store.vault_directory_was_entered(&place_words(&vault.place)).await?;
+        // A user may have saved the default path unchanged. In that case, its files came along with the data directory.
+        let filter =
+            SnapshotFilter { vault: Some(vault.id.clone()), state: Some(SnapshotState::Good), ..Default::default() };
+        let snapshots = store.snapshots(&filter, 1).await?.into_iter().map(|snapshot| snapshot.name);
+        let backups = store.console_backups_in(&vault.id).await?.into_iter().map(|backup| backup.name);
+        for name in snapshots.chain(backups) {
+            is_default =
+                is_default || fs::metadata(self.config.data_dir.join(DEFAULT_DIRECTORY).join(name)).await.is_ok();
+        }
+        Ok(path.parent().filter(|_| is_default).map(Path::to_owned))
+    }
+}
+
+fn directory(vault: &Vault) -> Option<&Path> {
+    match &vault.place {
+        VaultPlace::Local { directory } => Some(Path::new(directory)),
+        VaultPlace::S3 { .. } => None,
+    }
+}
+
+/// The storage's path relative to the innermost of `directories` that contains it.
+fn relative_to<'a>(vault: &'a Vault, directories: &[PathBuf]) -> Option<&'a Path> {
+    let path = directory(vault)?;
+    directories.iter().filter_map(|parent| path.strip_prefix(parent).ok()).min_by_key(|rest| rest.as_os_str().len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Actor, Console, backups::storage::NewVaultSecrets, testing::console_in};
+    use quorate_domain::{Scope, snapshots::NewVault};
+    use std::process::Command;
+
+    /// The storage-related part of a start.
+    async fn start(data_dir: &Path) -> Console {
+        std::fs::create_dir_all(data_dir).expect("directory");
+        let console = console_in(data_dir).await;
+        console.backups.relocate_vaults().await.expect("relocated");
+        console.backups.have_a_vault().await.expect("default storage");
+        console
+    }
+
+    async fn storage_after_start(data_dir: &Path) -> PathBuf {
+        let console = start(data_dir).await;
+        let vault = console.backups.default_vault().await.expect("storage").vault;
+        console.store.close().await;
+        directory(&vault).expect("local").to_owned()
+    }
+
+    fn copy(from: &Path, to: &Path) {
+        assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
+    }
+
+    #[tokio::test]
+    async fn storage_follows_a_move_or_a_copy_but_not_without_its_files() {
+        let root = tempfile::tempdir().expect("directory");
+        let [first, moved, copied, restored] = ["a", "b", "c", "d"].map(|name| root.path().join(name));
+        storage_after_start(&first).await;
+        std::fs::rename(&first, &moved).expect("moved");
+        assert_eq!(storage_after_start(&moved).await, moved.join("vault"));
+        copy(&moved, &copied);
+        assert_eq!(storage_after_start(&copied).await, copied.join("vault"));
+
+        copy(&copied, &restored);
+        std::fs::remove_dir_all(restored.join("vault")).expect("removed");
+        assert_eq!(storage_after_start(&restored).await, copied.join("vault"));
+        copy(&copied.join("vault"), &restored);
+        assert_eq!(storage_after_start(&restored).await, restored.join("vault"));
+    }
+
+    #[tokio::test]
+    async fn an_unrecorded_directory_is_inferred_only_from_the_default_storage() {
+        for external in [false, true] {
+            let root = tempfile::tempdir().expect("directory");
+            let [old, new, mount] = ["old", "new", "mount"].map(|name| root.path().join(name));
+            let console = start(&old).await;
+            let directory = if external { &mount } else { &old }.join("vault").display().to_string();
+            let edit = NewVault {
+                name: "local".into(),
+                place: VaultPlace::Local { directory },
+                budget: None,
+                recipient: None,
+            };
+            let permit = console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
+            let id = console.backups.default_vault().await.expect("storage").vault.id;
+            console.backups.edit_vault(&permit, &id, edit, NewVaultSecrets::default()).await.expect("edited");
+            console.backups.back_up_console_by_cli("local").await.expect("backup");
+            let mut tx = console.store.begin().await.expect("transaction");
+            tx.delete_setting(DATA_DIRECTORIES).await.expect("deleted");
+            tx.commit().await.expect("committed");
+            console.store.close().await;
+
+            std::fs::rename(&old, &new).expect("moved");
+            assert_eq!(storage_after_start(&new).await, if external { mount } else { new }.join("vault"));
+        }
+    }
+}

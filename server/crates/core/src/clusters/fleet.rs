@@ -1,0 +1,157 @@
+//! Cluster labels, saved filters and the last hour's metrics. Users see only their own filters.
+
+use crate::{
+    audit::AuditDraft,
+    clusters::Clusters,
+    error::{CoreError, chain},
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    ClusterId, HostId, Problem, ProblemKind,
+    cluster::ClusterView,
+    fleet::{ClusterNotes, Filter, SavedFilter, searched, tidy_labels},
+    trend::Trend,
+};
+
+/// Steps of the trends of all clusters: two minutes, so that an hour is few points.
+const FLEET_STEP: u32 = 120;
+
+impl Clusters {
+    /// The clusters that a filter lets through, as last seen.
+    ///
+    /// # Errors
+    /// The console is not running, or the storage failed.
+    pub async fn filtered_fleet(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+        filter: &str,
+    ) -> Result<Vec<ClusterView>, CoreError> {
+        let mut views = self.fleet(permit).await?;
+        let filter = Filter::parse(filter);
+        if !filter.is_empty() {
+            let (hosts, now) = (self.store.host_names().await?, self.clock.now());
+            views.retain(|view| filter.matches(&view.notes.labels, &searched(view, now, &hosts)));
+        }
+        Ok(views)
+    }
+
+    /// The names of hosts, by which clusters are searched.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn host_names(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<(HostId, String)>, CoreError> {
+        Ok(self.store.host_names().await?)
+    }
+
+    /// Replaces the labels of the permit's cluster, and answers them as they are kept.
+    ///
+    /// # Errors
+    /// `NotFound`; `Invalid` at `labels`.
+    pub async fn set_labels(
+        &self,
+        permit: &Permit<act::TendClusters>,
+        labels: &[String],
+    ) -> Result<Vec<String>, CoreError> {
+        let id = permit.cluster()?;
+        let record = self.record_of(id).await?;
+        let labels = tidy_labels(labels).map_err(|why| Problem::field("labels", why))?;
+        let mut tx = self.store.begin().await?;
+        tx.set_labels(id, &labels).await?;
+        let said = if labels.is_empty() { "none".to_owned() } else { labels.join(", ") };
+        AuditDraft::by(permit.actor(), "cluster.labels", &record.name)
+            .detail(&said)
+            .write(&mut tx, self.clock.now())
+            .await?;
+        let notes = tx.notes_of(id).await?;
+        tx.commit().await?;
+        self.show_notes(id, notes);
+        Ok(labels)
+    }
+
+    /// The filters of the permit's holder, by name.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn saved_filters(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<SavedFilter>, CoreError> {
+        Ok(self.store.saved_filters(&permit.actor().user).await?)
+    }
+
+    /// Keeps a filter for the permit's holder, in place of one of its name; answers all of them.
+    ///
+    /// # Errors
+    /// `Invalid` at `name` or `query`; `Conflict` when there are too many.
+    pub async fn save_filter(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+        filter: SavedFilter,
+    ) -> Result<Vec<SavedFilter>, CoreError> {
+        let filter = filter.tidy().map_err(Problem::invalid)?;
+        let user = &permit.actor().user;
+        let mut tx = self.store.begin().await?;
+        tx.save_filter(user, &filter).await?;
+        let all = tx.saved_filters(user).await?;
+        if all.len() > SavedFilter::MOST {
+            let full = format!("You keep {} filters already", SavedFilter::MOST);
+            return Err(Problem::new(ProblemKind::Conflict, full).with_detail("Delete one first.").into());
+        }
+        let draft = AuditDraft::by(permit.actor(), "filter.save", &filter.name).detail(&filter.query);
+        draft.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(all)
+    }
+
+    /// Drops a filter of the permit's holder; answers those that are left.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn delete_filter(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+        name: &str,
+    ) -> Result<Vec<SavedFilter>, CoreError> {
+        let user = &permit.actor().user;
+        let mut tx = self.store.begin().await?;
+        tx.delete_filter(user, name).await?;
+        let left = tx.saved_filters(user).await?;
+        AuditDraft::by(permit.actor(), "filter.delete", name).write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        Ok(left)
+    }
+
+    /// The last hour of the permit's cluster, in steps of so many seconds: rounded to tens, from ten to half an hour.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn trend(&self, permit: &Permit<act::ViewClusters>, step_seconds: u32) -> Result<Trend, CoreError> {
+        let id = self.cluster(permit).await?.id;
+        let trend = self.live()?.trend(&id, step_seconds);
+        trend.ok_or_else(|| CoreError::not_found("cluster", &id))
+    }
+
+    /// The last hour of all clusters, in steps of two minutes.
+    ///
+    /// # Errors
+    /// The console is not running.
+    pub async fn trends(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<(ClusterId, Trend)>, CoreError> {
+        let live = self.live()?;
+        let of = |view: ClusterView| Some((live.trend(&view.id, FLEET_STEP)?, view.id));
+        Ok(self.fleet(permit).await?.into_iter().filter_map(of).map(|(trend, id)| (id, trend)).collect())
+    }
+
+    pub(crate) fn show_notes(&self, id: &ClusterId, notes: ClusterNotes) {
+        if let Ok(live) = self.live() {
+            live.set_notes(id, notes);
+        }
+    }
+
+    /// Shows what is noted about a cluster that begins to be watched.
+    pub(crate) fn show_notes_soon(&self, id: &ClusterId) {
+        let (service, id) = (self.clone(), id.clone());
+        tokio::spawn(async move {
+            match service.store.notes_of(&id).await {
+                Ok(notes) => service.show_notes(&id, notes),
+                Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "notes were not read"),
+            }
+        });
+    }
+}

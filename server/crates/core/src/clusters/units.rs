@@ -1,0 +1,70 @@
+//! Polls the state of the members' systemd units.
+
+use crate::{clusters::Clusters, error::chain, jobs::Jobs};
+use futures::future::join_all;
+use quorate_domain::{
+    ClusterId, HostId,
+    cluster::{ClusterMemberRecord, ClusterRecord, UnitState},
+};
+use quorate_remote::Command;
+use std::time::Duration;
+
+/// How often the units of all members are asked for.
+const UNITS_EVERY: Duration = Duration::from_secs(15);
+const UNIT_DEADLINE: Duration = Duration::from_secs(5);
+
+impl Clusters {
+    pub(crate) fn start_unit_state_job(&self, jobs: &Jobs) {
+        jobs.every("unit_state", UNITS_EVERY, self, |service| async move {
+            let clusters = service.store.clusters().await?;
+            Ok(join_all(clusters.iter().map(|cluster| service.look_at_units(&cluster.id, units(cluster)))).await)
+        });
+    }
+
+    pub(crate) async fn look_at_units(&self, cluster: &ClusterId, units: Vec<(HostId, String)>) {
+        let found = join_all(units.into_iter().map(|(host, unit)| async move {
+            let unit = tokio::time::timeout(UNIT_DEADLINE, self.unit_state(&host, &unit)).await.ok()??;
+            Some((host, unit))
+        }))
+        .await;
+        if let Ok(live) = self.live() {
+            live.set_units(cluster, found.into_iter().flatten());
+        }
+    }
+
+    /// The state of etcd's unit on a host; none when the host does not answer (its member's row says so already).
+    async fn unit_state(&self, host: &HostId, unit: &str) -> Option<UnitState> {
+        let connection = self.hosts.connected(host).await.ok()?;
+        let show = Command::new(["systemctl", "show", unit, "--property=ActiveState,UnitFileState"]);
+        let output = connection.run(show.deadline(UNIT_DEADLINE)).await.ok()?;
+        Some(parse(&output.text(), self.clock.now()))
+    }
+}
+
+/// The hosts of a cluster's members with the unit of each; those that are not known, or have none, have no state.
+pub(crate) fn units(cluster: &ClusterRecord) -> Vec<(HostId, String)> {
+    let unit = |m: &ClusterMemberRecord| Some((m.host.clone()?, m.layout.unit.clone()));
+    cluster.members.iter().filter_map(unit).filter(|(_, unit)| !unit.is_empty()).collect()
+}
+
+fn parse(text: &str, taken_at: quorate_domain::Timestamp) -> UnitState {
+    let value = |key: &str| text.lines().find_map(|l| l.strip_prefix(key)).unwrap_or_default();
+    UnitState {
+        active: value("ActiveState=").to_owned(),
+        enabled: value("UnitFileState=").starts_with("enabled"),
+        taken_at,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn systemctl_show_becomes_a_unit_state() {
+        let at = quorate_domain::Timestamp(1);
+        let unit = parse("ActiveState=active\nUnitFileState=enabled\n", at);
+        assert_eq!(unit, UnitState { active: "active".into(), enabled: true, taken_at: at });
+        assert!(!parse("ActiveState=failed\nUnitFileState=disabled\n", at).enabled);
+    }
+}

@@ -1,0 +1,220 @@
+//! Destinations for audit records. Only the configuration sets them, so an admin cannot disable them and no request can
+//! choose an address. A webhook's path and secret are never shown.
+
+use quorate_domain::Problem;
+use secrecy::SecretString;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use sha2::{Digest, Sha256};
+use std::{fmt, str::FromStr};
+use url::{Host, Url};
+
+/// How lines reach a syslog server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyslogBy {
+    /// One datagram a row (RFC 5426). Nobody hears of lost ones.
+    Udp,
+    /// Rows with their length before them (RFC 6587) over TCP.
+    Tcp,
+    /// The same through TLS (RFC 5425).
+    Tls,
+}
+
+/// A syslog server: `tcp://10.0.0.5:601`, `udp://…:514`, `tls://…:6514`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SyslogServer {
+    /// How.
+    pub by: SyslogBy,
+    /// Name or address.
+    pub host: String,
+    /// Port.
+    pub port: u16,
+}
+
+impl FromStr for SyslogServer {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || {
+            format!(
+                "'{text}' is no syslog server; write udp://HOST[:514], tcp://HOST[:601] or tls://HOST[:6514], without a path"
+            )
+        };
+        let url: Url = text.parse().map_err(|_| wrong())?;
+        let (by, port) = match url.scheme() {
+            "udp" => (SyslogBy::Udp, 514),
+            "tcp" => (SyslogBy::Tcp, 601),
+            "tls" => (SyslogBy::Tls, 6514),
+            _ => return Err(wrong()),
+        };
+        let host = url.host_str().filter(|host| !host.is_empty()).ok_or_else(wrong)?;
+        let more = !matches!(url.path(), "" | "/") || url.query().is_some() || url.fragment().is_some();
+        if more || !url.username().is_empty() || url.password().is_some() {
+            return Err(wrong());
+        }
+        Ok(Self { by, host: host.trim_matches(['[', ']']).to_owned(), port: url.port().unwrap_or(port) })
+    }
+}
+
+impl fmt::Display for SyslogServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = match self.by {
+            SyslogBy::Udp => "udp",
+            SyslogBy::Tcp => "tcp",
+            SyslogBy::Tls => "tls",
+        };
+        if self.host.contains(':') {
+            write!(f, "{scheme}://[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{scheme}://{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// A URL that batches of rows are posted to: https, or http to this machine itself.
+#[derive(Clone, PartialEq, Eq)]
+pub struct WebhookUrl(Url);
+
+impl WebhookUrl {
+    /// The URL.
+    pub(crate) fn url(&self) -> &Url {
+        &self.0
+    }
+
+    /// What may be shown of it.
+    pub fn origin(&self) -> String {
+        self.0.origin().ascii_serialization()
+    }
+}
+
+impl FromStr for WebhookUrl {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // What was written is not repeated: a path can be a secret.
+        let wrong = || "A webhook is an https:// URL (http:// only to this machine itself), without a login".to_owned();
+        let url: Url = text.parse().map_err(|_| wrong())?;
+        let here = match url.host() {
+            Some(Host::Ipv4(address)) => address.is_loopback(),
+            Some(Host::Ipv6(address)) => address.is_loopback(),
+            Some(Host::Domain(name)) => name == "localhost",
+            None => return Err(wrong()),
+        };
+        let login = !url.username().is_empty() || url.password().is_some();
+        if login || !(url.scheme() == "https" || (url.scheme() == "http" && here)) {
+            return Err(wrong());
+        }
+        Ok(Self(url))
+    }
+}
+
+impl fmt::Debug for WebhookUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.origin())
+    }
+}
+
+macro_rules! as_text {
+    ($type:ty, $text:expr) => {
+        impl Serialize for $type {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(&$text(self))
+            }
+        }
+        impl<'de> Deserialize<'de> for $type {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+            }
+        }
+    };
+}
+
+as_text!(SyslogServer, SyslogServer::to_string);
+as_text!(WebhookUrl, |url: &WebhookUrl| url.0.to_string());
+
+/// A place, with what it takes to send there.
+#[derive(Clone)]
+pub enum AuditSink {
+    /// A syslog server.
+    Syslog {
+        /// Which.
+        server: SyslogServer,
+        /// The only authorities (PEM) that may vouch for it, instead of the system's.
+        authorities: Option<String>,
+    },
+    /// A URL that takes batches.
+    Webhook {
+        /// Which.
+        url: WebhookUrl,
+        /// What batches are signed with.
+        secret: SecretString,
+        /// The only authorities (PEM) that may vouch for it, instead of the system's.
+        authorities: Option<String>,
+    },
+}
+
+impl fmt::Debug for AuditSink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.target())
+    }
+}
+
+impl AuditSink {
+    /// Where it is, as it may be shown.
+    pub fn target(&self) -> String {
+        match self {
+            Self::Syslog { server, .. } => server.to_string(),
+            Self::Webhook { url, .. } => url.origin(),
+        }
+    }
+
+    /// The name of its cursor: another place begins with the first row.
+    pub(crate) fn id(&self) -> String {
+        let whole = match self {
+            Self::Syslog { server, .. } => server.to_string(),
+            Self::Webhook { url, .. } => url.0.to_string(),
+        };
+        hex::encode(&Sha256::digest(whole.as_bytes())[..12])
+    }
+}
+
+/// Why rows did not arrive, in words that may be shown.
+pub(crate) fn failure(title: impl Into<String>) -> Problem {
+    Problem::new(quorate_domain::ProblemKind::Unreachable, title)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_syslog_server_has_its_usual_port_and_no_path() {
+        let text = |text: &str| text.parse::<SyslogServer>().map(|server| server.to_string());
+        assert_eq!(text("udp://10.0.0.5").expect("udp"), "udp://10.0.0.5:514");
+        assert_eq!(text("tcp://log.example.net:1514").expect("tcp"), "tcp://log.example.net:1514");
+        assert_eq!(text("tls://[fd00::5]").expect("tls"), "tls://[fd00::5]:6514");
+        for bad in ["", "10.0.0.5:514", "http://x", "tcp://x/path", "tcp://u@x", "tcp://x?y"] {
+            assert!(text(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_webhook_goes_over_tls_or_stays_on_this_machine() {
+        for good in
+            ["https://siem.example.net/in/s3cret", "http://127.0.0.1:9/x", "http://localhost:9", "http://[::1]:9/"]
+        {
+            assert!(good.parse::<WebhookUrl>().is_ok(), "{good}");
+        }
+        for bad in ["http://siem.example.net/", "http://10.0.0.1/", "ftp://x", "https://u:p@x/", "nonsense"] {
+            let error = bad.parse::<WebhookUrl>().expect_err(bad);
+            assert!(!error.contains("u:p"), "{error}");
+        }
+    }
+
+    #[test]
+    fn what_a_path_holds_is_not_shown() {
+        let url: WebhookUrl = "https://siem.example.net/in/s3cret".parse().expect("a url");
+        let sink = AuditSink::Webhook { url: url.clone(), secret: SecretString::from("x"), authorities: None };
+        assert!(!format!("{url:?} {sink:?} {} {}", sink.target(), sink.id()).contains("s3cret"));
+        assert_eq!(sink.target(), "https://siem.example.net");
+    }
+}

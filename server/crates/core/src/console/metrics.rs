@@ -1,0 +1,263 @@
+//! Prometheus metrics for clusters and background jobs, served from memory. An unknown value has no sample, and all
+//! labels are bounded.
+
+mod text;
+
+use crate::{
+    console::Console,
+    error::{CoreError, chain},
+    jobs::LastRun,
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    ClusterId, Timestamp,
+    cluster::{ClusterView, HealthLevel, MemberRole, Reachability},
+    snapshots::BackupHealth,
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use text::Text;
+use tokio::time::MissedTickBehavior;
+
+/// How often it is read how backups stand.
+const READ_EVERY: Duration = Duration::from_secs(5);
+/// How old a latency may be to be told as now: two rounds of asking, and some.
+const LATENCY_AGE: i64 = 90_000;
+
+type Healths = BTreeMap<ClusterId, BackupHealth>;
+
+/// How the backups of all clusters stood a short while ago.
+#[derive(Default)]
+pub(crate) struct Standing(Mutex<Arc<Healths>>);
+
+impl Standing {
+    fn get(&self) -> Arc<Healths> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set(&self, healths: Healths) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(healths);
+    }
+}
+
+/// Everything that is told of one cluster.
+struct Told<'a> {
+    view: &'a ClusterView,
+    backups: Option<&'a BackupHealth>,
+    operations: usize,
+    /// Microseconds of commits, and of messages to peers.
+    latencies: (Option<u32>, Option<u32>),
+}
+
+impl Console {
+    /// Keeps the backup status in memory, so that a scrape needs no query.
+    pub(super) fn start_backup_status_job(&self) {
+        self.jobs.every("backup_status", READ_EVERY, self, |console| async move {
+            console.standing.set(console.backups.all_backup_healths().await?.into_iter().collect());
+            Ok(())
+        });
+    }
+
+    /// What is known of all clusters that the permit's holder sees, as text for Prometheus. Without a permit it is all there are: for
+    /// this machine itself, which the endpoint serves without an actor.
+    ///
+    /// # Errors
+    /// The console is not running.
+    pub fn exposition(&self, permit: Option<&Permit<act::ViewClusters>>) -> Result<String, CoreError> {
+        let live = self.live()?;
+        live.want_latencies();
+        let (mut views, healths) = (live.views(), self.standing.get());
+        let mut unfinished = live.unfinished_operations();
+        if let Some(permit) = permit {
+            let rights = &permit.actor().rights;
+            views.retain(|view| rights.sees(&view.id));
+            unfinished.retain(|of| rights.sees_of(of.as_ref()));
+        }
+        let told: Vec<Told<'_>> = views
+            .iter()
+            .map(|view| Told {
+                view,
+                backups: healths.get(&view.id),
+                operations: unfinished.iter().filter(|of| of.as_ref() == Some(&view.id)).count(),
+                latencies: live.latencies(&view.id, LATENCY_AGE),
+            })
+            .collect();
+        Ok(render(&told, unfinished.len(), self.clock.now()) + &job_metrics(&self.jobs.last_runs()))
+    }
+}
+
+pub(crate) fn job_metrics(last_runs: &BTreeMap<String, LastRun>) -> String {
+    let mut text = Text::default();
+    let mut each = |metric: &str, help: &str, value: fn(&LastRun) -> f64| {
+        text.family(metric, help);
+        last_runs.iter().for_each(|(name, run)| text.line(metric, &[("name", name)], value(run)));
+    };
+    each("quorate_job_last_run_timestamp_seconds", "When a background job last finished.", |run| {
+        run.ended.0 as f64 / 1000.0
+    });
+    each("quorate_job_last_run_success", "Whether its last run succeeded.", |run| flag(run.succeeded));
+    text.finish()
+}
+
+fn render(all: &[Told<'_>], unfinished: usize, now: Timestamp) -> String {
+    let mut text = Text::default();
+    text.one("quorate_operations_unfinished", "Operations that run, wait or rest stuck.", unfinished as f64);
+    text.one("quorate_clusters", "Clusters under management.", all.len() as f64);
+    health(&mut text, all, now);
+    measures(&mut text, all);
+    backups(&mut text, all, now);
+    members(&mut text, all);
+    text.finish()
+}
+
+fn seconds(millis: u64) -> f64 {
+    millis as f64 / 1000.0
+}
+
+fn flag(is: bool) -> f64 {
+    f64::from(u8::from(is))
+}
+
+fn level(level: HealthLevel) -> &'static str {
+    match level {
+        HealthLevel::Healthy => "healthy",
+        HealthLevel::Unknown => "unknown",
+        HealthLevel::AtRisk => "at_risk",
+        HealthLevel::NoQuorum => "no_quorum",
+    }
+}
+
+fn health(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
+    let mut each = |name: &str, help: &str, value: &dyn Fn(&ClusterView) -> f64| {
+        text.family(name, help);
+        all.iter().for_each(|told| text.line(name, &[("cluster", &told.view.name)], value(told.view)));
+    };
+    each("quorate_cluster_has_leader", "Whether most voters agree on a leader.", &|v| flag(v.leader.is_some()));
+    each("quorate_cluster_has_quorum", "Whether writes are possible.", &|v| {
+        flag(v.known() && v.tolerance.has_quorum())
+    });
+    let help = "Voting members that respond to the console.";
+    each("quorate_cluster_reachable_voters", help, &|v| v.reachable_voters() as f64);
+    each("quorate_cluster_voters", "Members that vote.", &|v| v.tolerance.voters as f64);
+    each("quorate_cluster_fault_tolerance", "Members that can be lost before writes stop.", &|v| {
+        v.tolerance.can_lose() as f64
+    });
+    each("quorate_cluster_alarms", "Alarms that etcd raised.", &|v| v.alarms.len() as f64);
+    let help = "Hosts that a rescue went on without and whose old etcd may serve old data.";
+    each("quorate_cluster_unfenced_hosts", help, &|v| v.unfenced.len() as f64);
+    each("quorate_cluster_maintenance", "Whether it is under maintenance: its alarms are silenced.", &|v| {
+        flag(v.silenced(now))
+    });
+    each("quorate_cluster_view_age_seconds", "How old is what is known of it.", &|v| seconds(now.since(v.taken_at)));
+    text.family("quorate_cluster_health", "How it is: 1 for the one level that holds.");
+    for told in all {
+        let is = told.view.health().level;
+        for of in [HealthLevel::Healthy, HealthLevel::Unknown, HealthLevel::AtRisk, HealthLevel::NoQuorum] {
+            let labels = [("cluster", told.view.name.as_str()), ("level", level(of))];
+            text.line("quorate_cluster_health", &labels, flag(is == of));
+        }
+    }
+    text.family("quorate_cluster_operations_unfinished", "Operations on it that run, wait or rest stuck.");
+    for told in all {
+        let labels = [("cluster", told.view.name.as_str())];
+        text.line("quorate_cluster_operations_unfinished", &labels, told.operations as f64);
+    }
+}
+
+fn measures(text: &mut Text, all: &[Told<'_>]) {
+    let mut each = |name: &str, help: &str, value: &dyn Fn(&Told<'_>) -> Option<f64>| {
+        text.family(name, help);
+        for told in all {
+            if let Some(value) = value(told) {
+                text.line(name, &[("cluster", &told.view.name)], value);
+            }
+        }
+    };
+    let most = |told: &Told<'_>, of: fn(&quorate_domain::cluster::MemberStatus) -> u64| {
+        told.view.members.iter().filter_map(|m| m.status.as_ref()).map(of).max().map(|value| value as f64)
+    };
+    each("quorate_cluster_db_size_bytes", "The greatest database file among its members.", &|t| {
+        most(t, |status| status.db_size.0)
+    });
+    each("quorate_cluster_db_in_use_bytes", "How much of it is in use, at most.", &|t| {
+        most(t, |status| status.db_size_in_use.0)
+    });
+    each("quorate_cluster_db_quota_bytes", "The size at which etcd stops taking writes.", &|t| {
+        t.view.quota.map(|quota| quota.0 as f64)
+    });
+    each("quorate_cluster_revision", "The newest revision.", &|t| most(t, |status| status.revision.0));
+    each("quorate_cluster_raft_term", "The newest raft term.", &|t| most(t, |status| status.raft_term.0));
+    let micros = |value: Option<u32>| value.map(|micros| f64::from(micros) / 1e6);
+    each(
+        "quorate_cluster_commit_p99_seconds",
+        "In which 99 of 100 commits are on disk, on the slowest member.",
+        &|t| micros(t.latencies.0),
+    );
+    each("quorate_cluster_peer_rtt_p99_seconds", "In which 99 of 100 messages go to a peer and back.", &|t| {
+        micros(t.latencies.1)
+    });
+}
+
+fn backups(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
+    let mut each = |name: &str, help: &str, value: &dyn Fn(&BackupHealth) -> Option<f64>| {
+        text.family(name, help);
+        for told in all {
+            if let Some(value) = told.backups.and_then(value) {
+                text.line(name, &[("cluster", &told.view.name)], value);
+            }
+        }
+    };
+    let age = |at: Option<Timestamp>| at.map(|at| seconds(now.since(at)));
+    each("quorate_cluster_backup_age_seconds", "Since the newest good snapshot was begun.", &|b| age(b.last_good));
+    each("quorate_cluster_backup_missing", "Whether there is no good snapshot.", &|b| {
+        Some(flag(b.last_good.is_none()))
+    });
+    each("quorate_cluster_backup_overdue", "Whether a snapshot is overdue by its schedule.", &|b| {
+        Some(flag(b.overdue_since.is_some()))
+    });
+    each("quorate_cluster_backup_failed", "Whether the newest snapshot failed.", &|b| {
+        Some(flag(!b.problem.is_empty()))
+    });
+    each("quorate_cluster_drill_age_seconds", "Since the newest restore drill ended well.", &|b| age(b.last_drill));
+    each("quorate_cluster_drill_overdue", "Whether a restore drill is overdue.", &|b| {
+        Some(flag(b.drill_overdue_since.is_some()))
+    });
+    each("quorate_cluster_drill_failed", "Whether the newest restore drill failed.", &|b| {
+        Some(flag(!b.drill_problem.is_empty()))
+    });
+}
+
+fn members(text: &mut Text, all: &[Told<'_>]) {
+    let name = "quorate_cluster_members";
+    text.family(name, "Its members by what they do.");
+    for told in all {
+        let members = || told.view.members.iter();
+        let answers = |m: &quorate_domain::cluster::MemberView| m.reachability == Reachability::Answering;
+        let counts = [
+            ("answering", members().filter(|m| m.role == MemberRole::Voter && answers(m)).count()),
+            ("unreachable", members().filter(|m| m.role == MemberRole::Voter && !answers(m)).count()),
+            ("learner_answering", members().filter(|m| m.role == MemberRole::Learner && answers(m)).count()),
+            ("learner_unreachable", members().filter(|m| m.role == MemberRole::Learner && !answers(m)).count()),
+        ];
+        for (state, count) in counts {
+            text.line(name, &[("cluster", &told.view.name), ("state", state)], count as f64);
+        }
+    }
+    let name = "quorate_member_up";
+    text.family(name, "Whether a member answers; its version as far as it is known.");
+    for told in all {
+        for member in &told.view.members {
+            let id = member.id.to_string();
+            let version = member.status.as_ref().map_or("", |status| status.version.as_str());
+            let labels =
+                [("cluster", told.view.name.as_str()), ("member", &member.name), ("id", &id), ("version", version)];
+            text.line(name, &labels, flag(member.reachability == Reachability::Answering));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

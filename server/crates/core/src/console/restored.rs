@@ -1,0 +1,114 @@
+//! Prepares a database that was restored from a console backup, in one transaction and before anything acts on its
+//! outdated rows.
+
+use crate::{
+    audit::AuditDraft,
+    backups::{
+        console_backups,
+        restore_marker::{RESTORED, Remembered},
+        snapshots::{next_drill, next_run},
+    },
+    console::Console,
+    error::{CoreError, chain},
+    operations::approvals::void_all,
+};
+use quorate_domain::{
+    HostTaskId, OperationId, Timestamp,
+    console_backup::{ConsoleSchedule, Restored},
+    operation::{LogKind, Progress},
+    snapshots::Schedule,
+    words::counted,
+};
+use quorate_store::{OperationRow, Tx};
+use serde::{Deserialize, Serialize};
+
+/// What a snapshot's row says that was being taken when the copy was made: it may have become good since, so its bytes stay.
+const TAKEN_SINCE: &str = "The console was restored from a copy of its database that was made while this was being taken; what became \
+    of it is not known here. Look into the vault before you delete it";
+
+/// What a request for approval says that was open when the copy was made: it may have been decided since.
+const RESTORED_SINCE: &str = "the console was restored from a copy of its database";
+
+/// What was restored, and what of it waits for a person.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AfterRestore {
+    /// When the copy was made.
+    pub backup_of: Timestamp,
+    /// The release that made it; empty if the copy does not say.
+    pub release: String,
+    /// Operations that were unfinished then, with their titles; each rests now.
+    pub operations: Vec<(OperationId, String)>,
+    /// How much was to be done on hosts.
+    pub host_tasks: usize,
+}
+
+impl Console {
+    /// Brings a database that is a copy into a state that nothing acts on by itself: what was unfinished rests and says why, what
+    /// was to be done on hosts waits for a person, what was due is reckoned anew, and nobody is logged in. None for a database that is
+    /// no copy.
+    ///
+    /// # Errors
+    /// The storage failed; nothing was changed then.
+    pub async fn settle_restored(&self) -> Result<Option<AfterRestore>, CoreError> {
+        let store = &self.store;
+        let Some(stamp) = store.copy_stamp().await? else { return Ok(None) };
+        let now = self.clock.now();
+        let tasks: Vec<HostTaskId> = store.host_tasks().await?.into_iter().map(|task| task.id).collect();
+        let (schedules, own) = (store.schedules().await?, store.console_schedule().await?);
+        let taking = store.snapshots_taking().await?;
+        let mut tx = store.begin().await?;
+        let mut operations = Vec::new();
+        for row in store.unfinished_operations().await? {
+            match self.lay_to_rest(&mut tx, &row, stamp.at).await {
+                Ok(()) => operations.push((row.id, row.title)),
+                // The engine does not work on what it cannot read.
+                Err(error) => tracing::error!(operation = %row.id, error = chain(&error), "its log cannot be read"),
+            }
+        }
+        void_all(&mut tx, None, RESTORED_SINCE, now).await?;
+        for row in taking {
+            tx.fail_snapshot(&row.id, TAKEN_SINCE).await?;
+        }
+        for schedule in schedules {
+            let (next_at, next_drill_at) = (next_run(&schedule.given, now), next_drill(&schedule.given, now));
+            tx.update_schedule(&Schedule { next_at, next_drill_at, ..schedule }).await?;
+        }
+        if let Some(own) = own {
+            let next_at = console_backups::next_run(&own.given, now);
+            tx.set_console_schedule(&ConsoleSchedule { next_at, ..own }).await?;
+        }
+        tx.delete_all_sessions().await?;
+        tx.delete_all_codes().await?;
+        // Some may have been used since the copy was made.
+        tx.delete_all_recovery_codes().await?;
+        let after = AfterRestore { backup_of: stamp.at, release: stamp.release, operations, host_tasks: tasks.len() };
+        let restored = Restored { at: now, backup_of: stamp.at };
+        tx.set_setting(RESTORED, &Remembered { restored, host_tasks: tasks }).await?;
+        let detail = format!(
+            "a copy of {}; to be looked at: {} and {} of hosts",
+            stamp.at.to_utc_text(),
+            counted(after.operations.len() as u64, "operation"),
+            counted(after.host_tasks as u64, "task")
+        );
+        AuditDraft::by_console("console.restore", "console").detail(&detail).write(&mut tx, now).await?;
+        tx.drop_copy_stamp().await?;
+        tx.commit().await?;
+        Ok(Some(after))
+    }
+
+    async fn lay_to_rest(&self, tx: &mut Tx, row: &OperationRow, backup_of: Timestamp) -> Result<(), CoreError> {
+        let why = format!(
+            "The console was restored from a copy of its database of {}, and this may have gone on, or been ended, since. Look at what is \
+             so now, then go on, undo or hand over",
+            backup_of.to_utc_text()
+        );
+        let id = &row.id;
+        let log = tx.log(id).await?;
+        let progress = Progress::replay(row.step_count as usize, &log).map_err(CoreError::internal)?;
+        let step = u32::try_from(progress.at_step()).unwrap_or(u32::MAX);
+        let now = self.clock.now();
+        tx.append_log(id, step, LogKind::Restored, &why, now).await?;
+        AuditDraft::by_console("operation.stuck", &row.title).detail(&format!("{id}: {why}")).write(tx, now).await?;
+        Ok(())
+    }
+}

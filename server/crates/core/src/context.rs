@@ -1,0 +1,114 @@
+//! What every area shares: the database, the clock, the configuration and live status.
+
+use crate::{clock::Clock, config::Config, error::CoreError, live::Live, random};
+use quorate_domain::{ClusterId, Timestamp, live::LiveMessage};
+use quorate_store::Store;
+use std::sync::{Arc, OnceLock};
+use tokio_util::sync::CancellationToken;
+
+/// The dependencies that all areas have.
+pub struct Context {
+    pub(crate) store: Store,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) config: Config,
+    /// Cancelled when the console stops.
+    pub(crate) stop: CancellationToken,
+    live: OnceLock<Live>,
+}
+
+impl Context {
+    pub(crate) fn new(store: Store, clock: Arc<dyn Clock>, config: Config) -> Self {
+        Self { store, clock, config, stop: CancellationToken::new(), live: OnceLock::new() }
+    }
+
+    /// The current time.
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// Random bytes for an ID.
+    pub(crate) fn random(&self) -> [u8; 10] {
+        random::bytes()
+    }
+
+    pub(crate) fn set_live(&self, live: Live) -> Result<(), CoreError> {
+        start_once(&self.live, live)
+    }
+
+    pub(crate) fn live(&self) -> Result<&Live, CoreError> {
+        started(&self.live)
+    }
+
+    /// False for command-line tools, which only use the database.
+    pub(crate) fn is_running(&self) -> bool {
+        self.live.get().is_some()
+    }
+
+    /// Sends a message to all open pages.
+    pub(crate) fn publish(&self, message: LiveMessage) {
+        if let Ok(live) = self.live() {
+            live.tell(message);
+        }
+    }
+}
+
+/// A part that exists only after `Console::bring_up`.
+pub(crate) fn started<T>(part: &OnceLock<T>) -> Result<&T, CoreError> {
+    part.get().ok_or_else(|| CoreError::internal("this needs a running console"))
+}
+
+/// Stores such a part.
+pub(crate) fn start_once<T>(part: &OnceLock<T>, value: T) -> Result<(), CoreError> {
+    part.set(value).map_err(|_| CoreError::internal("the console was started twice"))
+}
+
+/// The snapshots that are open for browsing. Each has a cluster ID of its own, which authorization and the audit log resolve.
+pub(crate) trait OpenedSnapshots: Send + Sync {
+    /// The name of an opened snapshot and the cluster that it was taken from; none for any other ID.
+    fn source(&self, id: &ClusterId) -> Option<(String, Option<ClusterId>)>;
+
+    /// Postpones its idle timeout.
+    fn touch(&self, id: &ClusterId);
+}
+
+/// Defines an area: a cheap handle to its state, which is private to the area's module. `self.store` and the other fields of
+/// [`Context`] are available through `Deref`.
+macro_rules! area {
+    ($(#[$doc:meta])* $name:ident { $($dependency:ident: $of:ty),* $(,)? } state { $($field:ident: $type:ty),* $(,)? }) => {
+        $(#[$doc])*
+        #[derive(Clone)]
+        pub struct $name(std::sync::Arc<State>);
+
+        /// The dependencies and the state of this area.
+        pub struct State {
+            context: std::sync::Arc<crate::context::Context>,
+            $($dependency: $of,)*
+            $($field: $type,)*
+        }
+
+        impl $name {
+            pub(crate) fn new(context: &std::sync::Arc<crate::context::Context>, ($($dependency,)*): ($(&$of,)*)) -> Self {
+                let context = context.clone();
+                Self(std::sync::Arc::new(State { $($field: Default::default(),)* $($dependency: $dependency.clone(),)* context }))
+            }
+        }
+
+        impl std::ops::Deref for $name {
+            type Target = State;
+
+            fn deref(&self) -> &State {
+                &self.0
+            }
+        }
+
+        impl std::ops::Deref for State {
+            type Target = crate::context::Context;
+
+            fn deref(&self) -> &Self::Target {
+                &self.context
+            }
+        }
+    };
+}
+
+pub(crate) use area;

@@ -1,0 +1,181 @@
+//! SSH certificate authorities for host keys. An authority applies only to its address patterns, and removing it
+//! revokes the trust that depends on it.
+
+use crate::{
+    audit::AuditDraft,
+    error::{CoreError, sentence},
+    hosts::{Hosts, tell_history},
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    HostCaId, Problem,
+    host::{HostSummary, Trust},
+    host_ca::{HostCa, NewHostCa, tidy_patterns},
+    names::check_name,
+    ssh_key::PublicHalf,
+    words::counted,
+};
+use quorate_remote::{host_key, known_hosts::KnownLine};
+use quorate_store::{HostCaRow, Tx};
+
+impl Hosts {
+    /// All authorities by name, with the hosts that are trusted by them.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn host_cas(&self, _permit: &Permit<act::ManageHosts>) -> Result<Vec<HostCa>, CoreError> {
+        let (rows, hosts) = (self.store.host_cas().await?, self.store.hosts().await?);
+        Ok(rows.into_iter().map(|row| shown(row, &hosts)).collect())
+    }
+
+    /// Trusts an authority, and asks the hosts that wait for trust whether it signed their keys.
+    ///
+    /// # Errors
+    /// `Invalid` at `name`, `patterns` or `public_key`; `Conflict` at `name`.
+    pub async fn add_host_ca(&self, permit: &Permit<act::ManageHosts>, new: NewHostCa) -> Result<HostCa, CoreError> {
+        check_name(&new.name).map_err(|why| Problem::field("name", why))?;
+        let patterns = tidy_patterns(&new.patterns).map_err(|why| Problem::field("patterns", why))?;
+        let key = host_key(&new.public_key).map_err(|why| Problem::field("public_key", sentence(&why.to_string())))?;
+        let row = self.new_ca(new.name, patterns, PublicHalf { line: key.public_key, fingerprint: key.fingerprint });
+        let mut tx = self.store.begin().await?;
+        if let Some(known) = tx.host_cas().await?.iter().find(|known| same(known, &row)) {
+            let message = format!("This authority is there already, as {}", known.name);
+            return Err(Problem::field("public_key", message).into());
+        }
+        insert(&mut tx, permit, &row).await?;
+        tx.commit().await?;
+        self.ask_untrusted().await?;
+        Ok(shown(row, &[]))
+    }
+
+    /// Trusts the authorities of pasted `@cert-authority` lines, but for those that are known; their names.
+    pub(crate) async fn trust_authorities(
+        &self,
+        tx: &mut Tx,
+        permit: &Permit<act::ManageHosts>,
+        lines: &[KnownLine],
+    ) -> Result<Vec<String>, CoreError> {
+        let (mut known, mut added) = (tx.host_cas().await?, Vec::new());
+        for line in lines {
+            let patterns = tidy_patterns(&line.names).map_err(|why| Problem::field("known_hosts", why))?;
+            let key = PublicHalf { line: line.key.public_key.clone(), fingerprint: line.key.fingerprint.clone() };
+            let row = self.new_ca(name_of(line, &known), patterns, key);
+            if known.iter().any(|known| same(known, &row)) {
+                continue;
+            }
+            insert(tx, permit, &row).await?;
+            added.push(row.name.clone());
+            known.push(row);
+        }
+        Ok(added)
+    }
+
+    fn new_ca(&self, name: String, patterns: String, key: PublicHalf) -> HostCaRow {
+        HostCaRow { id: HostCaId::from_random(self.random()), name, patterns, key, created_at: self.clock.now() }
+    }
+
+    /// Trusts an authority no more. With `distrust` the hosts that are trusted by it wait for a person again, unless another authority
+    /// signed their keys, too.
+    ///
+    /// # Errors
+    /// `NotFound`; `Conflict` while an operation works on such a host, or without `distrust` while there is one.
+    pub async fn remove_host_ca(
+        &self,
+        permit: &Permit<act::ManageHosts>,
+        id: &HostCaId,
+        distrust: bool,
+    ) -> Result<(), CoreError> {
+        let now = self.clock.now();
+        let mut tx = self.store.begin().await?;
+        let row = tx.host_cas().await?.into_iter().find(|ca| ca.id == *id);
+        let row = row.ok_or_else(|| CoreError::not_found("host authority", id))?;
+        let mut hosts = tx.hosts().await?;
+        hosts.retain(|host| trusted_by(host, id));
+        let count = counted(hosts.len() as u64, "host");
+        if !hosts.is_empty() && !distrust {
+            let title =
+                format!("{} trusted by {}; with `distrust` {count} will wait for a person", are(&hosts), row.name);
+            return Err(CoreError::conflict(title));
+        }
+        if let Some(host) = hosts.iter().find(|host| host.operation.is_some()) {
+            let title = format!("An operation works on {}, which is trusted by {}", host.name, row.name);
+            return Err(CoreError::conflict(title));
+        }
+        for host in &hosts {
+            if let Trust::Trusted { keys, .. } = &host.trust {
+                tx.set_host_trust(&host.id, &Trust::Waiting { offered: keys.clone() }).await?;
+                tell_history(&mut tx, host, &permit.actor().label(), now).await?;
+            }
+        }
+        tx.delete_host_ca(id).await?;
+        let draft = AuditDraft::by(permit.actor(), "host_ca.remove", &row.name);
+        draft.detail(&format!("{count} trusted by it")).write(&mut tx, now).await?;
+        tx.commit().await?;
+        for host in hosts {
+            self.no_longer_trusted(host.id).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn insert(tx: &mut Tx, permit: &Permit<act::ManageHosts>, row: &HostCaRow) -> Result<(), CoreError> {
+    tx.insert_host_ca(row).await?;
+    let said = format!("{} for {}", row.key.fingerprint, row.patterns);
+    AuditDraft::by(permit.actor(), "host_ca.add", &row.name).detail(&said).write(tx, row.created_at).await
+}
+
+/// Whether both say the same: one authority can have several lines.
+fn same(one: &HostCaRow, other: &HostCaRow) -> bool {
+    (&one.key.line, &one.patterns) == (&other.key.line, &other.patterns)
+}
+
+/// What an authority of a pasted line is called: by its comment if that can be a name and is free, else by its fingerprint.
+fn name_of(line: &KnownLine, known: &[HostCaRow]) -> String {
+    let free = |name: &str| known.iter().all(|ca| !ca.name.eq_ignore_ascii_case(name));
+    if check_name(&line.comment).is_ok() && free(&line.comment) {
+        return line.comment.clone();
+    }
+    let letters: String = line.key.fingerprint.chars().skip(7).filter(char::is_ascii_alphanumeric).take(8).collect();
+    let numbered = (2..).map(|n| format!("ca-{letters}-{n}"));
+    std::iter::once(format!("ca-{letters}")).chain(numbered).find(|name| free(name)).unwrap_or_default()
+}
+
+fn trusted_by(host: &HostSummary, id: &HostCaId) -> bool {
+    matches!(&host.trust, Trust::Trusted { ca: Some(ca), .. } if ca == id)
+}
+
+fn are(hosts: &[HostSummary]) -> String {
+    let names: Vec<&str> = hosts.iter().take(5).map(|host| host.name.as_str()).collect();
+    let more = if hosts.len() > names.len() { " and others" } else { "" };
+    format!("{}{more} {}", names.join(", "), if hosts.len() == 1 { "is" } else { "are" })
+}
+
+fn shown(row: HostCaRow, hosts: &[HostSummary]) -> HostCa {
+    let HostCaRow { id, name, patterns, key, created_at } = row;
+    let hosts = hosts.iter().filter(|host| trusted_by(host, &id)).map(|host| host.name.clone()).collect();
+    HostCa { id, name, patterns, key, hosts, created_at }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::Timestamp;
+    use quorate_remote::KnownHosts;
+
+    #[test]
+    fn an_authority_of_a_line_has_a_name_of_its_own() {
+        const ED: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
+        let text = format!("@cert-authority * {ED} corp\n@cert-authority a {ED} our ca\n@cert-authority b {ED}\n");
+        let lines = KnownHosts::read(&text).unwrap_or_else(|wrong| panic!("{wrong:?}"));
+        let mut known = Vec::new();
+        for line in lines.lines().iter().chain(&lines.lines()[..1]) {
+            let key = PublicHalf { line: line.key.public_key.clone(), fingerprint: String::new() };
+            let (id, patterns) = (HostCaId::from_random([known.len() as u8; 10]), line.names.clone());
+            known.push(HostCaRow { id, name: name_of(line, &known), patterns, key, created_at: Timestamp(0) });
+        }
+        let names: Vec<&str> = known.iter().map(|ca| ca.name.as_str()).collect();
+        assert_eq!(names, ["corp", "ca-DiY3wvvV", "ca-DiY3wvvV-2", "ca-DiY3wvvV-3"]);
+        assert!(names.iter().all(|name| check_name(name).is_ok()));
+        assert!(same(&known[0], &known[3]) && !same(&known[0], &known[1]));
+    }
+}

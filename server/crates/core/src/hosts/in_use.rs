@@ -1,0 +1,31 @@
+//! Refuses changes to a host that restore drills depend on.
+
+use crate::{error::CoreError, hosts::Hosts};
+use quorate_domain::{HostId, snapshots::Schedule};
+
+impl Hosts {
+    /// Refuses to take a host for another machine while a drill runs there.
+    ///
+    /// # Errors
+    /// `Conflict`.
+    pub(crate) async fn no_drill_runs_on(&self, host: &HostId, name: &str) -> Result<(), CoreError> {
+        let runs = self.store.drills_running().await?.iter().any(|drill| drill.host.as_ref() == Some(host));
+        let title = || format!("A restore drill runs on {name}: wait until it has ended, or cancel it");
+        if runs { Err(CoreError::conflict(title())) } else { Ok(()) }
+    }
+
+    /// Refuses to let go of a host while a drill runs there, or a schedule has its drills made there.
+    ///
+    /// # Errors
+    /// `Conflict`.
+    pub(crate) async fn no_drill_needs(&self, host: &HostId, name: &str) -> Result<(), CoreError> {
+        self.no_drill_runs_on(host, name).await?;
+        let planned = |schedule: &Schedule| schedule.given.drill_host.as_ref() == Some(host);
+        if self.store.schedules().await?.iter().any(planned) {
+            let title =
+                format!("A schedule of snapshots has its drills made on {name}: choose another host there first");
+            return Err(CoreError::conflict(title));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,179 @@
+//! Imported SSH keys and agents. A private key is validated, encrypted and never returned. A key in use cannot be
+//! deleted.
+
+mod rotation;
+
+use crate::{
+    audit::AuditDraft,
+    error::{CoreError, sentence},
+    hosts::Hosts,
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    Problem, SecretId, SshKeyId,
+    host::HostSummary,
+    names::check_name,
+    ssh_key::{SshKey, check_socket},
+};
+use quorate_remote::{ConsoleKey, ImportError, Login, agent_offers};
+use quorate_store::{SshKeyKind, SshKeyRow};
+use secrecy::{ExposeSecret, SecretString};
+use std::path::Path;
+
+/// A private key that somebody brings. No `Debug`.
+pub struct NewSshKey {
+    /// What it is called here.
+    pub name: String,
+    /// The file's text.
+    pub private_key: SecretString,
+    /// What protects it.
+    pub passphrase: Option<SecretString>,
+}
+
+impl Hosts {
+    /// All keys by name, with what agents offer now.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn ssh_keys(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<SshKey>, CoreError> {
+        let (rows, hosts) = (self.store.ssh_keys().await?, self.store.hosts().await?);
+        Ok(futures::future::join_all(rows.into_iter().map(|row| shown(row, &hosts))).await)
+    }
+
+    /// The names of all keys, by which one is chosen for a host.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn ssh_key_names(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<(SshKeyId, String)>, CoreError> {
+        Ok(self.store.ssh_keys().await?.into_iter().map(|row| (row.id, row.name)).collect())
+    }
+
+    /// Opens a private key, seals it, and tells its public half.
+    ///
+    /// # Errors
+    /// `Invalid` at `name`, `private_key` or `passphrase`.
+    pub async fn import_ssh_key(&self, permit: &Permit<act::ManageHosts>, new: NewSshKey) -> Result<SshKey, CoreError> {
+        check_name(&new.name).map_err(|why| Problem::field("name", why))?;
+        let passphrase = new.passphrase.as_ref().filter(|passphrase| !passphrase.expose_secret().is_empty());
+        let opened = self.pool()?.open_key(&new.private_key, passphrase, &new.name).await;
+        let key = opened.map_err(|error| match error {
+            ImportError::PassphraseMissing | ImportError::PassphraseWrong => {
+                CoreError::from(Problem::field("passphrase", error.to_string()))
+            }
+            ImportError::Unreadable { detail } => Problem::field("private_key", detail).into(),
+            ImportError::Local(error) => CoreError::caused("opening a private key", error),
+        })?;
+        let pem = key.to_pem().map_err(|error| CoreError::caused("writing a private key", error))?;
+        let half = key.public_half();
+        if let Some(known) = self.store.ssh_keys().await?.into_iter().find(|known| is_of(known, &half.fingerprint)) {
+            return Err(Problem::field("private_key", format!("This key is there already, as {}", known.name)).into());
+        }
+        let detail = format!("imported {}", half.fingerprint);
+        self.keep_ssh_key(permit, new.name, SshKeyKind::Imported(half), Some(&pem), &detail).await
+    }
+
+    /// Notes an agent, which has to answer.
+    ///
+    /// # Errors
+    /// `Invalid` at `name` or `socket`.
+    pub async fn add_ssh_agent(
+        &self,
+        permit: &Permit<act::ManageHosts>,
+        name: String,
+        socket: String,
+    ) -> Result<SshKey, CoreError> {
+        check_name(&name).map_err(|why| Problem::field("name", why))?;
+        check_socket(&socket).map_err(|why| Problem::field("socket", why))?;
+        agent_offers(Path::new(&socket)).await.map_err(|why| Problem::field("socket", sentence(&why)))?;
+        let detail = format!("agent at {socket}");
+        self.keep_ssh_key(permit, name, SshKeyKind::Agent(socket), None, &detail).await
+    }
+
+    async fn keep_ssh_key(
+        &self,
+        permit: &Permit<act::ManageHosts>,
+        name: String,
+        kind: SshKeyKind,
+        private: Option<&SecretString>,
+        detail: &str,
+    ) -> Result<SshKey, CoreError> {
+        let now = self.clock.now();
+        let row = SshKeyRow { id: SshKeyId::from_random(self.random()), name, kind, created_at: now, own_until: None };
+        let private = private.map(|private| (SecretId::from_random(self.random()), private));
+        let mut tx = self.store.begin().await?;
+        tx.insert_ssh_key(&row, private).await?;
+        AuditDraft::by(permit.actor(), "ssh_key.add", &row.name).detail(detail).write(&mut tx, now).await?;
+        tx.commit().await?;
+        Ok(shown(row, &[]).await)
+    }
+
+    /// Forgets a key; the hosts' authorized_keys are not touched.
+    ///
+    /// # Errors
+    /// `NotFound`; `Conflict` while hosts are entered with it, with their names.
+    pub async fn delete_ssh_key(&self, permit: &Permit<act::ManageHosts>, id: &SshKeyId) -> Result<(), CoreError> {
+        let row = self.store.ssh_key(id).await?.ok_or_else(|| CoreError::not_found("ssh key", id))?;
+        if row.own_until.is_some() {
+            self.no_rotation_runs().await?;
+        }
+        let mut tx = self.store.begin().await?;
+        tx.delete_ssh_key(id).await?;
+        AuditDraft::by(permit.actor(), "ssh_key.delete", &row.name).write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        if let SshKeyKind::Imported(half) = &row.kind {
+            self.pool()?.drop_key(&half.fingerprint);
+        }
+        self.offer_own_keys().await
+    }
+
+    /// What a host's login is entered with.
+    pub(crate) async fn login_of(&self, host: &HostSummary) -> Result<Login, String> {
+        let Some(id) = &host.key else { return Ok(Login::Hosts) };
+        let words = |error| crate::error::chain(&error);
+        let row = self.store.ssh_key(id).await.map_err(words)?;
+        let row = row.ok_or("its SSH key is not kept any more; choose another")?;
+        if row.own_until.is_some() {
+            return Ok(Login::Hosts);
+        }
+        match row.kind {
+            SshKeyKind::Agent(socket) => Ok(Login::Agent(socket.into())),
+            SshKeyKind::Imported(_) => {
+                let pem = self.store.private_ssh_key(id).await.map_err(words)?;
+                let pem = pem.ok_or("its SSH key is not kept any more; choose another")?;
+                ConsoleKey::from_pem(&pem).map(Login::Key).map_err(|error| error.to_string())
+            }
+        }
+    }
+
+    /// Refuses an id that is no key's.
+    pub(crate) async fn know_ssh_key(&self, field: &str, id: Option<&SshKeyId>) -> Result<(), CoreError> {
+        match id {
+            Some(id) if self.store.ssh_key(id).await?.is_none() => {
+                Err(Problem::field(field, "This SSH key is not kept any more; choose another").into())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_of(row: &SshKeyRow, fingerprint: &str) -> bool {
+    matches!(&row.kind, SshKeyKind::Imported(half) if half.fingerprint == fingerprint)
+}
+
+async fn shown(row: SshKeyRow, hosts: &[HostSummary]) -> SshKey {
+    let (socket, offered) = match row.kind {
+        SshKeyKind::Imported(half) => (None, Ok(vec![half])),
+        SshKeyKind::Agent(socket) => {
+            let offered = agent_offers(Path::new(&socket)).await;
+            (Some(socket), offered)
+        }
+    };
+    let (keys, problem) = match offered {
+        Ok(keys) => (keys, String::new()),
+        Err(problem) => (Vec::new(), sentence(&problem)),
+    };
+    let entered = hosts.iter().filter(|host| host.key.as_ref() == Some(&row.id));
+    let hosts = entered.map(|host| host.name.clone()).collect();
+    let SshKeyRow { id, name, created_at, own_until, .. } = row;
+    SshKey { id, name, socket, keys, problem, hosts, created_at, own_until }
+}

@@ -1,0 +1,108 @@
+//! The supervisor of background jobs. A job that fails or panics runs again at its next tick.
+
+use crate::{
+    context::Context,
+    error::{CoreError, chain},
+};
+use futures::FutureExt;
+use quorate_domain::Timestamp;
+use std::{
+    collections::BTreeMap,
+    panic::AssertUnwindSafe,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tracing::Instrument;
+
+/// The last completed run of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LastRun {
+    pub ended: Timestamp,
+    pub succeeded: bool,
+}
+
+/// Runs jobs until the console stops.
+#[derive(Clone)]
+pub(crate) struct Jobs {
+    context: Arc<Context>,
+    last_runs: Arc<Mutex<BTreeMap<String, LastRun>>>,
+}
+
+impl Jobs {
+    pub fn new(context: Arc<Context>) -> Self {
+        Self { context, last_runs: Arc::default() }
+    }
+
+    /// Runs `run` now and then every `period`, each time with a clone of `state`. Runs of one job never overlap.
+    pub fn every<S, T, F>(&self, name: &str, period: Duration, state: &S, run: fn(S) -> F)
+    where
+        S: Clone + Send + Sync + 'static,
+        F: Future<Output = Result<T, CoreError>> + Send + 'static,
+    {
+        self.every_after(name, Duration::ZERO, period, state, run);
+    }
+
+    /// Like [`Self::every`], with the first run after `delay`.
+    pub fn every_after<S, T, F>(&self, name: &str, delay: Duration, period: Duration, state: &S, run: fn(S) -> F)
+    where
+        S: Clone + Send + Sync + 'static,
+        F: Future<Output = Result<T, CoreError>> + Send + 'static,
+    {
+        let span = tracing::info_span!("job", name);
+        let (jobs, name, state) = (self.clone(), name.to_owned(), state.clone());
+        let repeat = async move {
+            let mut ticks = interval_at(Instant::now() + delay, period);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                ticks.tick().await;
+                let succeeded = match AssertUnwindSafe(run(state.clone())).catch_unwind().await {
+                    Ok(result) => {
+                        result.inspect_err(|error| tracing::warn!(error = chain(error), "job failed")).is_ok()
+                    }
+                    Err(_) => {
+                        tracing::error!("job panicked and will run again");
+                        false
+                    }
+                };
+                let last = LastRun { ended: jobs.context.now(), succeeded };
+                jobs.last_runs.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), last);
+            }
+        };
+        tokio::spawn(self.context.stop.clone().run_until_cancelled_owned(repeat.instrument(span)));
+    }
+
+    /// The last run of each job that has run, by name.
+    pub fn last_runs(&self) -> BTreeMap<String, LastRun> {
+        self.last_runs.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::a_console;
+    use quorate_testkit::{etcd::PATIENCE, until::until};
+    use std::{
+        sync::{
+            Arc,
+            atomic::{AtomicBool, Ordering},
+        },
+        time::Duration,
+    };
+
+    #[tokio::test]
+    async fn a_job_that_panics_is_reported_and_runs_again() {
+        let (_dir, console) = a_console().await;
+        let (jobs, broken) = (&console.jobs, Arc::new(AtomicBool::new(true)));
+        jobs.every("example", Duration::from_millis(10), &broken, |broken| async move {
+            assert!(!broken.load(Ordering::SeqCst), "a fault in the job");
+            Ok(())
+        });
+        let succeeded = || jobs.last_runs().get("example").map(|run| run.succeeded);
+        until(PATIENCE, "the panic is reported", async || succeeded() == Some(false)).await;
+        let metrics = "quorate_job_last_run_success{name=\"example\"} 0";
+        assert!(crate::console::job_metrics(&jobs.last_runs()).contains(metrics));
+        broken.store(false, Ordering::SeqCst);
+        until(PATIENCE, "the job runs again", async || succeeded() == Some(true)).await;
+    }
+}

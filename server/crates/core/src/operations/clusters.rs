@@ -1,0 +1,82 @@
+//! Cluster actions that need the planner, or that depend on a cluster's operations.
+
+use crate::{
+    audit::AuditDraft,
+    error::CoreError,
+    operations::Operations,
+    permit::{Permit, RunPermit, act},
+};
+use quorate_domain::{
+    ClusterId, Problem, ProblemKind, Scope, SnapshotId, config::MemberConfig, operation::References,
+    patroni::PatroniScope, plan::OperationClass, snapshots::Survivors,
+};
+use quorate_store::StoreError;
+
+impl Operations {
+    /// What lies on the hosts of the permit's cluster, read now, and where it differs from what is expected.
+    ///
+    /// # Errors
+    /// `Invalid` for a cluster that confirms no members, or that is none.
+    pub async fn configurations(&self, permit: &Permit<act::CheckHosts>) -> Result<Vec<MemberConfig>, CoreError> {
+        let id = permit.cluster()?;
+        Ok(self.engine()?.configurations(id).await?)
+    }
+
+    /// What is left of a cluster without quorum, read now from the data of all members that are reached, and what each way out
+    /// would lose; snapshots of the cluster are ways, and so is `also`. The permit is for a rescue.
+    ///
+    /// # Errors
+    /// `NotFound`, also for the snapshot; `Forbidden` for one that the holder may not read; `Internal` for a permit of another class.
+    pub async fn survivors(
+        &self,
+        permit: &RunPermit,
+        id: &ClusterId,
+        also: Option<&SnapshotId>,
+    ) -> Result<Survivors, CoreError> {
+        if permit.class() != OperationClass::Dangerous {
+            return Err(CoreError::internal("the permit is for another class of operation"));
+        }
+        permit.reaches(&Scope::Cluster(id.clone()))?;
+        if self.store.cluster(id).await?.is_none() {
+            return Err(CoreError::not_found("cluster", id));
+        }
+        self.check_references(permit, Some(id), References { hosts: Vec::new(), snapshot: also }).await?;
+        Ok(self.engine()?.survivors(id, also).await?)
+    }
+
+    /// The Patroni scopes that keep their state in the permit's cluster, asked now.
+    ///
+    /// # Errors
+    /// `Invalid` for a cluster that does not answer, or that is none.
+    pub async fn patroni(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<PatroniScope>, CoreError> {
+        let id = permit.cluster()?;
+        Ok(self.engine()?.patroni(id).await?)
+    }
+
+    /// Takes the permit's cluster out of the console. Its members go on; nothing is done on hosts.
+    ///
+    /// # Errors
+    /// `NotFound`, or `Conflict` while an operation works on it, or it has the two-person rule.
+    pub async fn forget_cluster(&self, permit: &Permit<act::ForgetClusters>) -> Result<(), CoreError> {
+        let id = permit.cluster()?;
+        let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
+        let mut tx = self.store.begin().await?;
+        if tx.notes_of(id).await?.two_persons {
+            let why = format!("{} has the two-person rule; switch it off first", record.name);
+            return Err(Problem::new(ProblemKind::Conflict, why)
+                .with_detail("Forgetting it and taking it in again would be a way around the rule.")
+                .into());
+        }
+        tx.delete_cluster(id).await.map_err(|error| match error {
+            StoreError::Claimed { by, .. } => {
+                CoreError::conflict(format!("Operation {by} works on {}; wait until it has ended", record.name))
+            }
+            other => other.into(),
+        })?;
+        AuditDraft::by(permit.actor(), "cluster.forget", &record.name).write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        self.live()?.forget(id);
+        self.keys.forget(id);
+        Ok(())
+    }
+}

@@ -1,0 +1,418 @@
+//! Connects the operation engine to the other areas: it supplies hosts, clusters and snapshots, and publishes the
+//! engine's events.
+
+use crate::{
+    error::{CoreError, chain},
+    keys::KEPT_MILLIS,
+    operations::Operations,
+};
+use quorate_domain::{
+    ClusterId, HostId, HostTaskId, KeyFileId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
+    cluster::ClusterRecord,
+    host::HostSummary,
+    host_task::HostTask,
+    keys::{Key, KeyFile},
+    live::LiveMessage,
+    operation::{LogEntry, OperationSummary, OutputLine, Progress, StepState},
+    snapshots::{Content, Snapshot, SnapshotState},
+    wide::Wide,
+};
+use quorate_etcd::{Access, content};
+use quorate_operations::{
+    EngineEvents, Inventory,
+    effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork},
+};
+use quorate_remote::Target;
+use quorate_store::{KeptKeyFile, SnapshotFilter, StoreError};
+use secrecy::SecretString;
+use std::path::{Path, PathBuf};
+use tokio::sync::mpsc;
+
+/// How many snapshots a rescue has to choose from, of so many that are looked at.
+const OFFERED: usize = 20;
+const LOOKED_AT: u32 = 500;
+
+/// The engine's view of the console.
+pub(crate) struct ConsoleInventory(Operations);
+
+impl ConsoleInventory {
+    pub(crate) fn new(service: Operations) -> Self {
+        Self(service)
+    }
+}
+
+fn words(error: impl std::error::Error) -> String {
+    chain(&error)
+}
+
+#[async_trait::async_trait]
+impl Inventory for ConsoleInventory {
+    async fn target(&self, host: &HostId) -> Result<Target, String> {
+        self.0.hosts.target(host).await
+    }
+
+    fn patroni_namespaces(&self) -> &[String] {
+        &self.0.config.patroni_namespaces
+    }
+
+    async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError> {
+        self.0.store.host(host).await
+    }
+
+    async fn cluster_named(&self, name: &str) -> Result<bool, StoreError> {
+        Ok(self.0.store.cluster_by_name(name).await?.is_some())
+    }
+
+    async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError> {
+        self.0.store.hosts().await
+    }
+
+    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
+        self.0.store.clusters().await
+    }
+
+    async fn worked_on(&self, host: &HostId) -> Result<bool, StoreError> {
+        self.0.store.worked_on(host).await
+    }
+
+    async fn access(&self, id: &SecretId) -> Result<Access, String> {
+        self.0.clusters.access(id).await
+    }
+
+    fn key_changed(&self, host: &HostId) {
+        self.0.hosts.look_again(host);
+    }
+
+    async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
+        let record = record(id, new, self.now());
+        let mut tx = self.0.store.begin().await.map_err(words)?;
+        tx.insert_cluster(&record).await.map_err(words)?;
+        tx.commit().await.map_err(words)?;
+        self.0.clusters.watch_cluster(record).map_err(words)
+    }
+
+    async fn forget_cluster(&self, id: &ClusterId) -> Result<(), String> {
+        let mut tx = self.0.store.begin().await.map_err(words)?;
+        tx.take_back_cluster(id).await.map_err(words)?;
+        tx.commit().await.map_err(words)?;
+        self.0.live().map_err(words)?.forget(id);
+        self.0.keys.forget(id);
+        Ok(())
+    }
+
+    async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
+        self.0.store.cluster(id).await
+    }
+
+    async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
+        let ClusterUpdate { members, quota, token } = update;
+        let (store, live) = (&self.0.store, self.0.live().map_err(words)?);
+        let current = async || {
+            store.cluster(id).await.map_err(words)?.ok_or_else(|| format!("Cluster {id} is not in the inventory"))
+        };
+        let before = current().await?;
+        let mut tx = store.begin().await.map_err(words)?;
+        if let Some(members) = members.as_ref().filter(|members| **members != before.members) {
+            tx.set_cluster_members(id, members).await.map_err(words)?;
+        }
+        if let Some(quota) = quota {
+            tx.set_cluster_quota(id, *quota).await.map_err(words)?;
+        }
+        if let Some(token) = token {
+            tx.set_cluster_token(id, token).await.map_err(words)?;
+            // A new token means restored data, which the key index would notice only at its next reconnection.
+            self.0.keys.forget(id);
+        }
+        tx.commit().await.map_err(words)?;
+        let record = current().await?;
+        self.0.clusters.look_at_units_soon(&record);
+        live.set_record(record);
+        Ok(())
+    }
+
+    async fn refresh_status(&self, id: &ClusterId) {
+        let Ok(live) = self.0.live() else { return };
+        live.synchronize(id).await;
+        let view = live.view(id);
+        if let Some(revision) = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision)) {
+            self.0.keys.await_index(id, revision).await;
+        }
+    }
+
+    async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError> {
+        self.0.store.host_task(id).await
+    }
+
+    async fn tokens_before(&self, task: &HostTask) -> Result<Vec<String>, StoreError> {
+        self.0.store.tokens_before(task).await
+    }
+
+    async fn leave_host_task(&self, by: &OperationId, cluster: &ClusterId, part: &HostPart) -> Result<(), String> {
+        let HostPart { host, host_name, cluster_name, member, peer_url, data_dir, layout, cluster_token, token } =
+            part.clone();
+        let task = HostTask {
+            id: HostTaskId::from_random(self.random()),
+            host,
+            host_name,
+            cluster: cluster.clone(),
+            cluster_name,
+            member,
+            peer_url,
+            data_dir,
+            layout,
+            cluster_token,
+            token,
+            left_by: by.clone(),
+            rescued: false,
+            attempt: None,
+            problem: String::new(),
+            created_at: self.now(),
+        };
+        let mut tx = self.0.store.begin().await.map_err(words)?;
+        tx.leave_host_task(&task).await.map_err(words)?;
+        tx.commit().await.map_err(words)?;
+        self.0.tasks_changed(&task.host).await;
+        Ok(())
+    }
+
+    async fn close_host_task(&self, part: &HostPart) -> Result<(), String> {
+        let mut tx = self.0.store.begin().await.map_err(words)?;
+        tx.close_host_task(&part.host, &part.data_dir, &part.token).await.map_err(words)?;
+        tx.commit().await.map_err(words)?;
+        self.0.tasks_changed(&part.host).await;
+        Ok(())
+    }
+
+    async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
+        self.0.store.snapshot(id).await
+    }
+
+    async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), String> {
+        if let Some(folder) = to.parent() {
+            tokio::fs::create_dir_all(folder).await.map_err(|error| format!("{}: {error}", folder.display()))?;
+        }
+        self.0.backups.fetch_snapshot(id, to).await
+    }
+
+    async fn save_snapshot(&self, by: &OperationId, cluster: &ClusterId, member: &str) -> Result<Snapshot, String> {
+        self.0.backups.save_snapshot(by, cluster, member).await
+    }
+
+    async fn content(&self, cluster: &ClusterTarget, member: &str, revision: Option<Wide>) -> Result<Content, String> {
+        let found = cluster.members.iter().find(|known| known.name == member);
+        let found = found.ok_or_else(|| format!("{member} is no member of {}", cluster.name))?;
+        let engine = self.0.engine().map_err(words)?;
+        let client = engine.planner().client(cluster, found).await?;
+        let read = match content(&client, revision).await {
+            // Whoever compacts its history leaves nothing older to be compared than what is there now.
+            // etcdutl bumps from the last stored key, so a restored cluster can also start below `revision`.
+            Err(error) if error.is_compacted() || error.is_ahead() => content(&client, None).await,
+            read => read,
+        };
+        Ok(read.map_err(|error| error.to_string())?.content)
+    }
+
+    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, Wide)>, StoreError> {
+        self.0.store.revision_marks(cluster).await
+    }
+
+    async fn good_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
+        let (cluster, state) = (Some(cluster.clone()), Some(SnapshotState::Good));
+        let filter = SnapshotFilter { cluster, state, ..SnapshotFilter::default() };
+        let mut all = self.0.store.snapshots(&filter, LOOKED_AT).await?;
+        // How old a file is that somebody brought is not known.
+        all.sort_by_key(|snapshot| snapshot.taken_at().is_none());
+        all.truncate(OFFERED);
+        Ok(all)
+    }
+
+    fn vault_scratch(&self) -> PathBuf {
+        self.0.backups.scratch()
+    }
+
+    async fn key_file(&self, id: &KeyFileId) -> Result<Option<KeptKeyFile>, String> {
+        self.0.store.key_file(id, self.now()).await.map_err(words)
+    }
+
+    async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, String> {
+        self.0.store.key_file_part(id, number).await.map_err(words)
+    }
+
+    async fn begin_key_file(
+        &self,
+        id: &KeyFileId,
+        cluster: &ClusterId,
+        by: &OperationId,
+        why: &str,
+    ) -> Result<(), String> {
+        let file = KeyFile {
+            id: id.clone(),
+            cluster: cluster.clone(),
+            name: "keys.ndjson".into(),
+            bytes: Wide(0),
+            keys: Wide(0),
+            at: self.now(),
+            actor: by.to_string(),
+            why: why.to_owned(),
+            until: self.now().plus_millis(KEPT_MILLIS),
+        };
+        let mut tx = self.0.store.begin().await.map_err(words)?;
+        // What is kept is the way back: it is refused before anything is changed, and never once it was begun.
+        self.0.keys.make_room(&mut tx, cluster, by.as_str(), 0).await.map_err(|full| {
+            let Problem { title, detail, .. } = full.into();
+            format!("{title}. {detail}")
+        })?;
+        tx.begin_key_file(&file).await.map_err(words)?;
+        tx.commit().await.map_err(words)
+    }
+
+    async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), String> {
+        let mut tx = self.0.store.begin().await.map_err(words)?;
+        tx.insert_key_file_part(id, number, &text).await.map_err(words)?;
+        tx.commit().await.map_err(words)
+    }
+
+    async fn end_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String> {
+        let until = self.now().plus_millis(KEPT_MILLIS);
+        let mut tx = self.0.store.begin().await.map_err(words)?;
+        tx.end_key_file(id, parts, size, prefix, until).await.map_err(words)?;
+        tx.commit().await.map_err(words)
+    }
+
+    async fn ssh_keys_before(&self) -> Result<Vec<SshKeyId>, StoreError> {
+        let rows = self.0.store.ssh_keys().await?.into_iter();
+        Ok(rows.filter(|row| row.own_until.is_some()).map(|row| row.id).collect())
+    }
+
+    async fn ssh_key_work(
+        &self,
+        by: &OperationId,
+        host: Option<&HostId>,
+        work: SshKeyWork,
+    ) -> Result<Vec<String>, String> {
+        self.0.hosts.ssh_key_work(by, host, work).await.map_err(words)
+    }
+
+    fn now(&self) -> Timestamp {
+        self.0.clock.now()
+    }
+
+    fn random(&self) -> [u8; 10] {
+        self.0.random()
+    }
+
+    fn download_url(&self) -> String {
+        self.0.config.etcd_download_url.clone()
+    }
+
+    fn release_cache(&self) -> PathBuf {
+        self.0.config.release_cache()
+    }
+}
+
+fn record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -> ClusterRecord {
+    ClusterRecord {
+        id: id.clone(),
+        name: new.name.clone(),
+        scheme: new.scheme,
+        reach: new.reach,
+        version: new.version,
+        token: new.token.clone(),
+        quota: new.quota,
+        members: new.members.clone(),
+        created_at,
+        adopted: new.adopted,
+        access: new.access.clone(),
+    }
+}
+
+/// Turns the engine's news into messages for open tabs, in the order in which they came.
+pub(crate) struct Broadcast {
+    service: Operations,
+    news: mpsc::UnboundedSender<(OperationId, Option<LogEntry>, Vec<StepState>)>,
+}
+
+impl Broadcast {
+    /// Within a runtime; its task ends with the engine that holds it.
+    pub(crate) fn new(service: Operations) -> Self {
+        let (news, mut come) = mpsc::unbounded_channel();
+        let teller = service.clone();
+        tokio::spawn(async move {
+            while let Some((id, entry, steps)) = come.recv().await {
+                teller.tell_moved(&id, entry, steps).await;
+            }
+        });
+        Self { service, news }
+    }
+}
+
+impl EngineEvents for Broadcast {
+    fn moved(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress) {
+        // The receiver ends with the process only.
+        let _ = self.news.send((operation.clone(), entry.cloned(), progress.steps.clone()));
+    }
+
+    fn output(&self, operation: &OperationId, lines: &[OutputLine]) {
+        self.service.publish(LiveMessage::Output { operation: operation.clone(), lines: lines.to_vec() });
+    }
+}
+
+impl Operations {
+    /// At boot: tabs and clusters know of what an ended console left, also of what rests and waits for a person.
+    pub(crate) async fn show_unfinished(&self) -> Result<(), CoreError> {
+        for row in self.store.unfinished_operations().await? {
+            let summary = self.operation_summary(&row.id).await?;
+            self.note_on_cluster(&summary);
+            let log = self.store.log(&row.id).await?;
+            let steps = Progress::replay(row.step_count as usize, &log).map(|p| p.steps).unwrap_or_default();
+            self.publish(LiveMessage::Operation { summary, steps, entry: None });
+        }
+        Ok(())
+    }
+
+    /// The row is read back rather than carried along, so that a tab never sees more than the database holds.
+    async fn tell_moved(&self, id: &OperationId, entry: Option<LogEntry>, steps: Vec<StepState>) {
+        match self.operation_summary(id).await {
+            Ok(summary) => {
+                self.note_on_cluster(&summary);
+                if !summary.state.unfinished() {
+                    if let Err(error) = self.backups.clear_scratch_of(id).await {
+                        tracing::warn!(operation = %id, %error, "what an operation left of a snapshot was not removed");
+                    }
+                    self.look_at_units_of(summary.cluster.as_ref()).await;
+                }
+                if !summary.state.active() || entry.as_ref().is_none_or(|entry| entry.seq == 1) {
+                    self.tell_hosts_of(id).await;
+                }
+                self.publish(LiveMessage::Operation { summary, steps, entry });
+            }
+            Err(error) => tracing::warn!(operation = %id, error = chain(&error), "tabs were not told"),
+        }
+    }
+
+    /// Hosts say which operation works on them, and how it ended.
+    async fn tell_hosts_of(&self, id: &OperationId) {
+        match self.store.hosts_of_operation(id).await {
+            Ok(hosts) => hosts.into_iter().for_each(|host| self.publish(LiveMessage::HostChanged { host })),
+            Err(error) => tracing::warn!(operation = %id, error = chain(&error), "tabs were not told of its hosts"),
+        }
+    }
+
+    /// What an operation did to units is shown when it has ended, and not when their turn comes.
+    async fn look_at_units_of(&self, cluster: Option<&ClusterId>) {
+        let Some(id) = cluster else { return };
+        match self.store.cluster(id).await {
+            Ok(Some(record)) => self.clusters.look_at_units_soon(&record),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "units were not looked at"),
+        }
+    }
+
+    /// A cluster's view names the unfinished operation that works on it.
+    fn note_on_cluster(&self, summary: &OperationSummary) {
+        if let (Some(cluster), Ok(live)) = (&summary.cluster, self.live()) {
+            let working = summary.state.unfinished().then(|| summary.id.clone());
+            live.set_operation(cluster, working);
+        }
+    }
+}
