@@ -8,26 +8,21 @@ mod maintenance;
 mod units;
 
 use crate::{
-    audit::AuditDraft,
     clusters::units::units,
     context::area,
     error::{CoreError, chain},
     hosts::Hosts,
     live::{Endpoints, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource},
-    permit::{Permit, RunPermit, act},
+    permit::{Permit, act},
 };
 use quorate_domain::{
-    ClusterId, OperationId, Problem, ProblemKind, Scope, SnapshotId, Timestamp,
+    ClusterId, OperationId, Timestamp,
     cluster::{ClusterEvent, ClusterRecord, ClusterView, Reach},
-    config::MemberConfig,
     names::split_url,
-    operation::{OutputLine, References},
-    patroni::PatroniScope,
-    plan::OperationClass,
-    snapshots::Survivors,
+    operation::OutputLine,
 };
 use quorate_etcd::{Access, MemberEndpoint, Via};
-use quorate_store::{NewClusterEvent, StoreError};
+use quorate_store::NewClusterEvent;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

@@ -5,14 +5,11 @@
 
 use crate::{
     actor::{Actor, Via},
-    audit::AuditDraft,
-    console::Console,
     error::CoreError,
 };
 use quorate_domain::{
-    Action, ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Role, Scope, SnapshotId, TokenScope,
+    Action, ClusterId, Problem, ProblemKind, Role, Scope, TokenScope,
     access::allows,
-    audit::AuditOutcome,
     keys::{self, Key},
     plan::OperationClass,
 };

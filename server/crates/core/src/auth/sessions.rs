@@ -13,7 +13,7 @@ use crate::{
         Auth,
         users::{KnownBrowser, throttle::Tries},
     },
-    error::{CoreError, chain},
+    error::CoreError,
     jobs::Jobs,
 };
 use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId, audit::AuditOutcome, users::LoginStep};
@@ -21,7 +21,6 @@ use quorate_store::{SessionRow, UserRow};
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use tokio::time::MissedTickBehavior;
 
 /// How long a password given again counts.
 pub const REAUTHENTICATION_MILLIS: i64 = 5 * 60 * 1000;

@@ -22,7 +22,7 @@ use quorate_domain::{
 use quorate_store::{CopyStamp, DatabaseCopy, StoreError, VaultRow};
 use quorate_vault::{Shape, Vault as Place, VaultError, names};
 use std::time::Duration;
-use tokio::{fs::File, time::MissedTickBehavior};
+use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@
 use crate::{
     audit::AuditDraft,
     clusters::Clusters,
-    error::{CoreError, chain},
+    error::CoreError,
     jobs::Jobs,
     permit::{Permit, act},
 };
@@ -13,7 +13,6 @@ use quorate_domain::{
     fleet::{Maintenance, NewMaintenance, Phase},
 };
 use std::time::Duration;
-use tokio::time::MissedTickBehavior;
 
 /// How often it is looked for one whose time is over.
 const LOOK_EVERY: Duration = Duration::from_secs(2);

@@ -1,6 +1,6 @@
 //! Polls the state of the members' systemd units.
 
-use crate::{clusters::Clusters, error::chain, jobs::Jobs};
+use crate::{clusters::Clusters, jobs::Jobs};
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, HostId,

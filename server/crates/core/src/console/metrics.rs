@@ -5,7 +5,7 @@ mod text;
 
 use crate::{
     console::Console,
-    error::{CoreError, chain},
+    error::CoreError,
     jobs::LastRun,
     permit::{Permit, act},
 };
@@ -20,7 +20,6 @@ use std::{
     time::Duration,
 };
 use text::Text;
-use tokio::time::MissedTickBehavior;
 
 /// How often it is read how backups stand.
 const READ_EVERY: Duration = Duration::from_secs(5);

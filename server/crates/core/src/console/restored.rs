@@ -20,7 +20,6 @@ use quorate_domain::{
     words::counted,
 };
 use quorate_store::{OperationRow, Tx};
-use serde::{Deserialize, Serialize};
 
 /// What a snapshot's row says that was being taken when the copy was made: it may have become good since, so its bytes stay.
 const TAKEN_SINCE: &str = "The console was restored from a copy of its database that was made while this was being taken; what became \

@@ -2,7 +2,6 @@
 //! closes after ten idle minutes.
 
 use crate::{
-    actor::Actor,
     audit::AuditDraft,
     backups::temporary_etcd::Stage,
     context::OpenedSnapshots,
@@ -11,7 +10,7 @@ use crate::{
     permit::{Permit, act, scope_of},
 };
 use quorate_domain::{
-    Action, ClusterId, Problem, ProblemKind, Role, Scope, Seen, Timestamp,
+    Action, ClusterId, Problem, ProblemKind, Scope, Seen, Timestamp,
     ids::SnapshotId,
     keys::KeyFile,
     snapshots::{OpenedSnapshot, OpeningPhase, Snapshot, TakeKeys},

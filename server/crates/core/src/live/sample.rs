@@ -1,9 +1,8 @@
 //! A live picture for tests of who is asked: three voters, of whom the first leads.
 
 use quorate_domain::{
-    ClusterId, MemberId, Timestamp,
-    cluster::{ClusterView, MemberRole, MemberStatus, MemberView, Reach, Reachability, Scheme},
-    quorum::Tolerance,
+    MemberId, Timestamp,
+    cluster::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
     wide::Wide,
 };
 

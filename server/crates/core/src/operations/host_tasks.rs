@@ -20,7 +20,7 @@ use quorate_domain::{
 use quorate_operations::Plan;
 use quorate_store::OperationRow;
 use std::{collections::HashMap, time::Duration};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 /// How often open tasks are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(3);

@@ -109,9 +109,8 @@ pub fn searched(view: &ClusterView, now: Timestamp, hosts: &[(crate::ids::HostId
 mod tests {
     use super::*;
     use crate::{
-        cluster::{Reach, Scheme},
         fleet::{ClusterNotes, Maintenance},
-        ids::{ClusterId, HostId, MemberId, UserId},
+        ids::{HostId, MemberId, UserId},
         quorum::Tolerance,
     };
 

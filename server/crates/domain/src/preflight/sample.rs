@@ -4,9 +4,6 @@ use crate::{
     host::*,
     ids::HostId,
     install::{InstallMember, InstallParams},
-    time::Timestamp,
-    version::Arch,
-    wide::Wide,
 };
 
 /// Facts of a fresh host.

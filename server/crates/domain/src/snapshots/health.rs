@@ -92,8 +92,8 @@ impl BackupHealth {
 mod tests {
     use super::*;
     use crate::{
-        ids::{ClusterId, DrillId, ScheduleId, SnapshotId, VaultId},
-        snapshots::{Content, NewSchedule, Origin, Retention},
+        ids::{ClusterId, DrillId, ScheduleId, VaultId},
+        snapshots::{Content, NewSchedule, Retention},
         wide::Wide,
     };
 

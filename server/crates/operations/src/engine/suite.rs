@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
     cluster::ClusterRecord,
-    host::{Contact, Elevation, HostSummary, Trust},
+    host::{HostSummary, Trust},
     host_task::HostTask,
     keys::Key,
     operation::{Choice, LogEntry, LogKind, OperationState, OutputLine, Progress},

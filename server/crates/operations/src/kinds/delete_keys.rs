@@ -72,7 +72,7 @@ pub(crate) mod tests {
     fn compose(prefix: &str, found: Result<Below, String>) -> Plan {
         let record = sample::scene(3, &[]).record;
         let params = DeleteKeysParams { cluster: record.id.clone(), prefix: Key::raw(prefix), revision: None };
-        compose(&record, params, found).expect("a plan")
+        super::compose(&record, params, found).expect("a plan")
     }
 
     /// Two keys of `/app/` go.

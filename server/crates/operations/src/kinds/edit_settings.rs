@@ -80,7 +80,7 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::{effect::Effect, membership::sample};
     use quorate_domain::{membership::ClusterSettings, wide::Wide};
 
     /// Three members get another quota.

@@ -14,7 +14,6 @@ use quorate_domain::{
     operation::OperationKind,
     wide::Wide,
 };
-use serde_json::Value;
 
 const KIND: OperationKind = OperationKind::ImportKeys;
 
@@ -107,7 +106,7 @@ pub(crate) mod tests {
             revision: Some(Wide(9)),
             prefix: Some(Key::raw("/a/")),
         };
-        compose(&record, &params, told).expect("a plan")
+        super::compose(&record, &params, told).expect("a plan")
     }
 
     /// Two keys come in.
@@ -117,9 +116,15 @@ pub(crate) mod tests {
 
     #[test]
     fn an_import_that_may_replace_a_prefix_is_told_from_one_that_only_adds() {
-        let replacing = |mode: &str| ImportKeys.deletes(&serde_json::json!({ "mode": mode }));
-        assert!(replacing("overwrite") && replacing("only_if_unchanged") && !replacing("skip"));
-        assert!(!ImportKeys.deletes(&serde_json::json!({})), "to skip is what is meant when nothing is said");
+        let replacing = |mode: Option<&str>| {
+            let mut params = sample_plan().params;
+            let fields = params.as_object_mut().expect("an object");
+            fields.remove("mode");
+            fields.extend(mode.map(|mode| ("mode".to_owned(), mode.into())));
+            KIND.params(&params).expect("parameters").destroys_keys()
+        };
+        assert!(replacing(Some("overwrite")) && replacing(Some("only_if_unchanged")) && !replacing(Some("skip")));
+        assert!(!replacing(None), "the default is to skip");
     }
 
     #[test]

@@ -240,7 +240,7 @@ pub(crate) mod tests {
         let target = target(&params);
         Plan {
             kind: KIND.name().into(),
-            kind_version: InstallCluster.version(),
+            kind_version: KIND.traits().version,
             title: title(&params),
             cluster: None,
             cluster_name: params.name.clone(),
@@ -250,7 +250,7 @@ pub(crate) mod tests {
             warnings: warnings(&params, &release),
             point_of_no_return: None,
             expected_seconds: 15,
-            class: OperationClass::Dangerous,
+            class: KIND.traits().class,
             confirm: None,
             logins: hosts.iter().map(login).collect(),
             params: serde_json::to_value(&params).expect("json"),

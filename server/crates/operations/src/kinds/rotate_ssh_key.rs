@@ -164,7 +164,7 @@ pub(crate) mod tests {
 
     fn compose(finish: bool, before: u8, seen: Vec<Seen>) -> Plan {
         let before: Vec<SshKeyId> = (0..before).map(|n| SshKeyId::from_random([n; 10])).collect();
-        compose(&RotateSshKeyParams { finish }, &before, seen, &[]).expect("a plan")
+        super::compose(&RotateSshKeyParams { finish }, &before, seen, &[]).expect("a plan")
     }
 
     /// Two hosts that answer and one that is off.

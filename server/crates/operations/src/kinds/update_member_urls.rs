@@ -6,24 +6,21 @@
 pub(crate) mod tests;
 mod ways;
 
-use super::{Kind, gap_of_restarts, params_of};
 use crate::{
     context::Planner,
-    effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTED, MemberCall, MemberRef, Place},
+    effect::{Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTED, MemberCall, MemberRef, Place},
     error::PlanError,
     membership::{self, PlanningContext, Seat},
     plan::{Lane, Plan, Step},
     steps::{Part, begun},
 };
-use async_trait::async_trait;
 use quorate_domain::{
     cluster::ClusterMemberRecord,
     etcd_conf::{Setting, setting},
     membership::{UpdateUrlsParams, listen_urls},
-    patroni::Gap,
-    plan::{Check, OperationClass, Verdict},
+    operation::OperationKind,
+    plan::{Check, Verdict},
 };
-use serde_json::Value;
 use ways::Ways;
 
 const KIND: OperationKind = OperationKind::UpdateMemberUrls;
@@ -36,7 +33,7 @@ pub(super) async fn plan(planner: &Planner, mut params: UpdateUrlsParams) -> Res
         Some(seat) => Ways::look(planner, &scene, seat, &params).await,
         None => Ways::default(),
     };
-    self.compose(&scene, &params, ways)
+    compose(&scene, &params, ways)
 }
 
 /// Fills in the URLs that stay, and judges the others.
@@ -54,10 +51,10 @@ fn complete(scene: &PlanningContext, params: &mut UpdateUrlsParams) -> Result<()
 
 fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Result<Plan, PlanError> {
     let Some(seat) = scene.seat("member", params.member)? else {
-        return super::done(self, scene, "Change addresses of a member".into(), params);
+        return super::done(KIND, scene, "Change addresses of a member".into(), params);
     };
     let name = seat.name();
-    let mut plan = super::done(self, scene, format!("{}: change addresses of {name}", scene.record.name), params)?;
+    let mut plan = super::done(KIND, scene, format!("{}: change addresses of {name}", scene.record.name), params)?;
     let moving = Moving::of(scene, seat, params);
     if !moving.peer() && !moving.client() {
         let answer = "it has these addresses already";

@@ -8,10 +8,9 @@ use crate::{
     steps::accounts,
 };
 use quorate_domain::{
-    ClusterId, MemberId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, MemberStatus, Reach, Scheme},
+    ClusterId, MemberId,
+    cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, MemberStatus},
     quorum::{Roster, Standing},
-    version::Version,
     wide::Wide,
 };
 use quorate_etcd::{ListedMember, MemberList, StatusReply};

@@ -5,11 +5,11 @@ use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp, VaultId,
     cluster::ClusterRecord,
-    host::{Contact, Elevation, HostSummary, Trust},
+    host::{Elevation, HostSummary},
     host_task::HostTask,
     keys::Key,
     operation::{Choice, LogEntry, OperationState, OutputLine, Progress, StepState},
-    snapshots::{Content, Origin, Snapshot, SnapshotState},
+    snapshots::{Content, Snapshot},
     version::Version,
     wide::Wide,
 };

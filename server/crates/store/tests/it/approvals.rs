@@ -4,7 +4,6 @@ use crate::support::{Fixture, cluster, cluster_id, open, operation_id, user};
 use quorate_domain::{
     ApprovalId, Seen, Timestamp,
     approval::{ApprovalRequest, ApprovalState},
-    plan::OperationClass,
 };
 use quorate_store::{ApprovalRow, Decided};
 

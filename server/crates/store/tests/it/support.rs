@@ -2,12 +2,11 @@
 
 use quorate_domain::{
     ClusterId, HostId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId,
-    cluster::{ClusterMemberRecord, ClusterRecord, Reach, Scheme},
-    host::{Contact, Elevation, HostSummary, Trust},
+    cluster::{ClusterMemberRecord, ClusterRecord, Reach},
+    host::{Elevation, HostSummary, Trust},
     plan::OperationClass,
     ssh_key::PublicHalf,
     users::{UserKind, UserState},
-    version::Version,
     wide::Wide,
 };
 use quorate_store::{DATABASE_FILE, MasterKey, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, UserRow};

@@ -14,7 +14,7 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, DrillId, HostId, Problem, ProblemKind, Scope,
-    snapshots::{Drill, Schedule, Snapshot},
+    snapshots::{Drill, Snapshot},
     version::Arch,
 };
 use quorate_etcd::content;

@@ -3,7 +3,7 @@
 
 use crate::{
     backups::Backups,
-    error::{CoreError, chain},
+    error::CoreError,
     jobs::Jobs,
 };
 use quorate_domain::{
@@ -11,7 +11,6 @@ use quorate_domain::{
     wide::Wide,
 };
 use std::time::Duration;
-use tokio::time::MissedTickBehavior;
 
 const EVERY: Duration = Duration::from_secs(60);
 

@@ -17,7 +17,6 @@ use quorate_domain::{
     snapshots::{Kept, NewSchedule, NextRun, Origin, Schedule, Snapshot, SnapshotState},
 };
 use std::time::Duration;
-use tokio::time::MissedTickBehavior;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// So long a run waits for somebody to ask: a console that has just begun to look, an election, a cluster that is restarted.

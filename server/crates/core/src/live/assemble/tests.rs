@@ -3,10 +3,7 @@
 use super::*;
 use crate::live::events::events;
 use proptest::prelude::*;
-use quorate_domain::{
-    cluster::{ClusterEventKind, HealthLevel, Reach, Scheme},
-    version::Version,
-};
+use quorate_domain::cluster::{ClusterEventKind, HealthLevel};
 
 pub(in crate::live) const CLUSTER: u64 = 0xc0ffee;
 

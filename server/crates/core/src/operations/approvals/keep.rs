@@ -4,7 +4,7 @@
 use crate::{
     actor::Actor,
     audit::{AuditDraft, CONSOLE},
-    error::{CoreError, chain},
+    error::CoreError,
     jobs::Jobs,
     operations::Operations,
 };
@@ -14,7 +14,6 @@ use quorate_domain::{
 };
 use quorate_store::{Decided, Tx};
 use std::time::Duration;
-use tokio::time::MissedTickBehavior;
 
 /// How often it is looked for them.
 const LOOK_EVERY: Duration = Duration::from_secs(2);

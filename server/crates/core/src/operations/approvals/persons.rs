@@ -151,7 +151,7 @@ mod tests {
     use super::*;
     use crate::{permit::act, testing::a_console};
     use quorate_domain::{
-        ApprovalId, ClusterId, Role, Timestamp, plan::OperationClass, tokens::CreateToken, users::UserSummary,
+        ClusterId, Role, Timestamp, tokens::CreateToken, users::UserSummary,
     };
     use secrecy::{ExposeSecret, SecretString};
 

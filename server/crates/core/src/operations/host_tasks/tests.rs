@@ -4,7 +4,6 @@ use super::*;
 use crate::testing::a_console;
 use quorate_domain::{
     ClusterId, OperationId, Timestamp,
-    host::{Contact, Elevation, Trust},
     operation::LogKind,
     plan::OperationClass,
 };

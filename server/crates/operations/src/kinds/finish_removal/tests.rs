@@ -38,7 +38,7 @@ fn plan_of(found: &Result<Found, String>, listed: &Listed) -> Plan {
 }
 
 fn compose(params: &FinishRemovalParams, task: &HostTask, found: &Result<Found, String>, listed: &Listed) -> Plan {
-    compose(params, task, HostPart::from(task), &host(3), found, listed).expect("a plan")
+    super::compose(params, task, HostPart::from(task), &host(3), found, listed).expect("a plan")
 }
 
 /// The host of the third of three is back.

@@ -3,7 +3,7 @@
 use super::{super::tests::member, *};
 use crate::{
     ids::{SnapshotId, VaultId},
-    snapshots::{Origin, Presence, SnapshotState},
+    snapshots::{Origin, Presence},
 };
 
 fn demo() -> ClusterId {
