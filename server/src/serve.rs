@@ -179,7 +179,10 @@ pub async fn serve(settings: Settings) -> Result<(), StartError> {
     // Certificates that cannot be served are said before anything is begun.
     certificates(&settings)?;
     let store = open(&settings).await?;
-    store.forget_old_key()?;
+    // Without systemd credentials, the key is in a directory that the service cannot write to.
+    if let Err(error) = store.forget_old_key() {
+        tracing::warn!(error = told(&error.into()), "cannot delete the previous master key; delete it manually");
+    }
     let listener = listen(settings.listen).await?;
     let mut config = config(&settings);
     config.audit_sinks = settings.audit_sinks()?;
