@@ -98,6 +98,7 @@ impl Console {
             );
         }
         self.backups.sweep_throwaways().await;
+        self.backups.relocate_vaults().await?;
         self.backups.have_a_vault().await?;
         self.backups.tidy_snapshots().await?;
         self.backups.tidy_console_backups().await?;

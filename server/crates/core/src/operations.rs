@@ -106,16 +106,27 @@ impl Operations {
         self.plan_view(&plan).await
     }
 
+    /// Parses the parameters and checks that the caller may use the keys, hosts and snapshot they refer to.
+    async fn authorized_params(
+        &self,
+        permit: &RunPermit,
+        kind: &str,
+        params: &serde_json::Value,
+    ) -> Result<quorate_domain::operation::OperationParams, CoreError> {
+        let cluster = named_cluster(params);
+        let params = kind_named(kind)?.params(params).map_err(|error| PlanError::Shape(error.to_string()))?;
+        self.keys.check_keys(permit.actor(), &params).await?;
+        self.check_references(permit, cluster.as_ref(), params.references()).await?;
+        Ok(params)
+    }
+
     pub(crate) async fn make_plan(
         &self,
         permit: &RunPermit,
         kind: &str,
         params: serde_json::Value,
     ) -> Result<Plan, CoreError> {
-        let cluster = named_cluster(&params);
-        let params = kind_named(kind)?.params(&params).map_err(|error| PlanError::Shape(error.to_string()))?;
-        self.keys.check_keys(permit.actor(), &params).await?;
-        self.check_references(permit, cluster.as_ref(), params.references()).await?;
+        let params = self.authorized_params(permit, kind, &params).await?;
         let plan = self.engine()?.plan(params).await?;
         if plan.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));

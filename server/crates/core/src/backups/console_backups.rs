@@ -180,7 +180,7 @@ impl Backups {
         let (id, now) = (ConsoleBackupId::from_random(self.random()), self.clock.now());
         let encrypted = vault.vault.recipient.is_some();
         let backup = ConsoleBackup {
-            name: names::service(now, id.as_str(), encrypted),
+            name: names::console(now, id.as_str(), encrypted),
             id,
             vault: Some(vault.vault.id.clone()),
             state: SnapshotState::Taking,

@@ -128,12 +128,12 @@ impl Hosts {
 
     /// What a host's login is entered with.
     pub(crate) async fn login_of(&self, host: &HostSummary) -> Result<Login, String> {
-        let Some(id) = &host.key else { return Ok(Login::Hosts) };
+        let Some(id) = &host.key else { return Ok(Login::Console) };
         let words = |error| crate::error::chain(&error);
         let row = self.store.ssh_key(id).await.map_err(words)?;
         let row = row.ok_or("its SSH key is not kept any more; choose another")?;
         if row.own_until.is_some() {
-            return Ok(Login::Hosts);
+            return Ok(Login::Console);
         }
         match row.kind {
             SshKeyKind::Agent(socket) => Ok(Login::Agent(socket.into())),

@@ -2,7 +2,7 @@
 //! moment at most, so that a hundred new ones neither flood the network nor a host that is the way to them; whoever looks at one host
 //! waits for none of it. One such look goes on at a time, and takes in what is wanted meanwhile. It ends with the console.
 
-use super::HostTasks;
+use super::tasks::HostTasks;
 use crate::{
     audit::AuditDraft,
     error::{CoreError, chain},

@@ -221,8 +221,7 @@ impl Operations {
             }
             other => other?,
         };
-        self.keys.check_keys(permit.actor(), &request.kind, &params).await?;
-        self.check_named(permit, &params).await?;
+        self.authorized_params(permit, &request.kind, &params).await?;
         self.check_reach(permit, plan.cluster.as_ref(), &plan.hosts).await?;
         Ok(plan)
     }

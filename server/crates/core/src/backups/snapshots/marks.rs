@@ -1,11 +1,7 @@
 //! Records each cluster's revision once a minute, for calculating a revision bump. Only a member of a quorum is used,
 //! because an isolated member reports an old revision.
 
-use crate::{
-    backups::Backups,
-    error::CoreError,
-    jobs::Jobs,
-};
+use crate::{backups::Backups, error::CoreError, jobs::Jobs};
 use quorate_domain::{
     cluster::{ClusterView, Reachability},
     wide::Wide,

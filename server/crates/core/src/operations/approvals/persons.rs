@@ -150,9 +150,7 @@ fn changed(of: &Standing) -> CoreError {
 mod tests {
     use super::*;
     use crate::{permit::act, testing::a_console};
-    use quorate_domain::{
-        ClusterId, Role, Timestamp, tokens::CreateToken, users::UserSummary,
-    };
+    use quorate_domain::{ClusterId, Role, Timestamp, tokens::CreateToken, users::UserSummary};
     use secrecy::{ExposeSecret, SecretString};
 
     fn request(of: &UserId) -> ApprovalRequest {

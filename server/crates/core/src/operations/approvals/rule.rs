@@ -132,7 +132,7 @@ impl Operations {
     }
 
     async fn tell_rule(&self, id: &ClusterId, event: LiveMessage, decided: &[ApprovalId]) {
-        self.tell(event);
+        self.publish(event);
         match self.store.notes_of(id).await {
             Ok(notes) => self.clusters.show_notes(id, notes),
             Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "notes were not read"),

@@ -2,11 +2,7 @@
 
 use super::*;
 use crate::testing::a_console;
-use quorate_domain::{
-    ClusterId, OperationId, Timestamp,
-    operation::LogKind,
-    plan::OperationClass,
-};
+use quorate_domain::{ClusterId, OperationId, Timestamp, operation::LogKind, plan::OperationClass};
 use quorate_operations::plan::{Lane, Step};
 use quorate_testkit::until::until;
 
