@@ -2,7 +2,8 @@
 //! that a path is spelled in two places at most.
 
 use quorate_domain::{
-    Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, SnapshotId, keys::Key,
+    Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, SnapshotId,
+    keys::{ImportOptions, Key},
     users::LoginStep,
 };
 use std::fmt::Write as _;
@@ -122,8 +123,11 @@ pub(crate) fn export_file(id: &ClusterId, prefix: &Key, format: &str, revision: 
 }
 
 /// Where a file of keys called `name` is sent.
-pub(crate) fn upload_key_file(id: &ClusterId, name: &str) -> String {
-    format!("/transfers/clusters/{id}/keys/files?name={}", escape(name))
+pub(crate) fn upload_key_file(id: &ClusterId, name: &str, options: ImportOptions) -> String {
+    let format = options.format.map(|format| format!("&format={}", format.as_str())).unwrap_or_default();
+    let decode = options.decode.map(|decode| format!("&decode={}", decode.as_str())).unwrap_or_default();
+    let backslashes = if options.literal_backslashes { "&literal_backslashes=true" } else { "" };
+    format!("/transfers/clusters/{id}/keys/files?name={}{format}{decode}{backslashes}", escape(name))
 }
 
 /// A kept file of keys; `reveal` for one with masked values, too.
@@ -336,7 +340,7 @@ mod tests {
         let (id, prefix) = (ClusterId::from_random([1; 10]), Key::raw("/a b/"));
         let export = export_file(&id, &prefix, "yaml", Some(7), true);
         assert!(export.ends_with("/export?prefix=/a%20b/&format=yaml&revision=7&reveal=true"), "{export}");
-        assert!(upload_key_file(&id, "a&b.json").ends_with("/keys/files?name=a%26b.json"));
+        assert!(upload_key_file(&id, "a&b.json", ImportOptions::default()).ends_with("/keys/files?name=a%26b.json"));
         let copy = copy_keys_to(&id, &ClusterId::from_random([2; 10]), &prefix);
         assert!(copy.contains("/copy-keys?prefix=/a%20b/&to=c-"), "{copy}");
     }

@@ -135,6 +135,7 @@ pub(crate) fn key_file() -> KeyFile {
         actor: "anna".into(),
         why: "uploaded".into(),
         until: Timestamp(1),
+        parsed: None,
     }
 }
 

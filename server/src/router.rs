@@ -23,15 +23,15 @@ use std::time::Duration;
 
 /// The largest body of any request but those that carry values or bring a file of keys.
 const BODY_LIMIT: usize = 1 << 20;
-/// The largest body that writes a value: etcd takes 1.5 MiB, which is 2 MiB as base64 and more as escaped text. What is too
-/// large for etcd should still come in, so that the answer can say so at the field.
-const VALUE_BODY_LIMIT: usize = 4 << 20;
-/// The largest body that brings two changes of a value together: three such texts.
-const MERGE_BODY_LIMIT: usize = 3 * VALUE_BODY_LIMIT;
+/// The largest body that writes a value. etcd recommends a `--max-request-bytes` of at most 10 MiB, which is 13.4 MiB in
+/// base64. Within this limit, etcd decides whether a value is too large.
+const VALUE_BODY_LIMIT: usize = 16 << 20;
+/// The largest body of a merge: three escaped texts of `MERGE_MAX` bytes.
+const MERGE_BODY_LIMIT: usize = 12 << 20;
 /// The largest body that brings a file; more than a file may have, so that whoever reads it says what is wrong.
 const FILE_BODY_LIMIT: usize = FILE_MAX as usize + (1 << 20);
 /// A refused body of no more than this is read all the same: whoever is still sending hears the answer only then.
-const DRAINED: usize = 8 << 20;
+const DRAINED: usize = 2 * VALUE_BODY_LIMIT;
 const DRAINING: Duration = Duration::from_secs(10);
 /// The longest a page, a server function or an API call may take; checks of many hosts are the slowest. Files that come in
 /// take as long as their bytes keep coming.

@@ -1,6 +1,7 @@
 //! The wizard of the kind `import_keys`: which file, what becomes of keys that are there, and what that would do. Invariant: a file is
 //! read by the console to its end before anything else; nothing is written before the plan was reviewed and started.
 
+mod options;
 mod preview;
 
 use crate::{
@@ -21,6 +22,7 @@ use crate::{
     wizards::{ask, asked, form_end, option, request, stages},
 };
 use leptos::{ev, prelude::*};
+use options::OptionFields;
 use preview::Preview;
 use quorate_domain::{
     ClusterId, KeyFileId, Problem, ProblemKind,
@@ -60,6 +62,9 @@ struct Importing {
     plan: RwSignal<Option<PlanView>>,
     upload: Upload,
     uploading: Task,
+    options: OptionFields,
+    /// The browser has the selected file, so it can be uploaded again with other options.
+    local: RwSignal<bool>,
 }
 
 impl Importing {
@@ -74,11 +79,18 @@ impl Importing {
             plan: RwSignal::new(None),
             upload: Upload::new(),
             uploading: Task::new(),
+            options: OptionFields::new(),
+            local: RwSignal::new(false),
         };
         if asked.is_some() && importing.chosen.with_untracked(Option::is_none) {
             let problem = Problem::new(ProblemKind::NotFound, "This file is not kept any more; choose another one");
             importing.uploading.problem.set(Some(problem));
         }
+        Effect::new(move |_| {
+            if importing.options.get().is_some() && importing.local.get_untracked() {
+                untrack(|| importing.take());
+            }
+        });
         Effect::new(move |_| {
             importing.mode.track();
             if importing.chosen.with(Option::is_some) {
@@ -114,6 +126,10 @@ impl Importing {
             Some(file) => self.chosen_file(&file),
             None => self.file_choice(),
         };
+        let offered = memo(move || !chosen.get() && !self.files.with(Vec::is_empty));
+        let kept = move || offered.get().then(|| self.kept());
+        let parsable = memo(move || self.local.get() || !chosen.get());
+        let options = move || parsable.get().then(|| self.options.view());
         let rest = move || {
             chosen.get().then(|| {
                 view! {
@@ -133,6 +149,8 @@ impl Importing {
                 <section class="panel" aria-label="File">
                     <h2>{heading}</h2>
                     {move || file()}
+                    {move || options()}
+                    {move || kept()}
                 </section>
                 {move || rest()}
             </form>
@@ -141,10 +159,15 @@ impl Importing {
     }
 
     fn chosen_file(self, file: &KeyFile) -> AnyView {
-        let other = Callback::new(move |()| self.chosen.set(None));
+        let other = Callback::new(move |()| {
+            self.local.set(false);
+            self.options.reset();
+            self.chosen.set(None);
+        });
         view! {
             <p><bdi><strong>{file.name.clone()}</strong></bdi></p>
             <p class="muted">{size_words(file)}" · kept until "{file.until.to_utc_text()}</p>
+            {file.parsed.as_ref().map(options::report)}
             <div class="form-actions"><Button label="Choose another file" on_press=other/></div>
         }
         .into_any()
@@ -152,35 +175,45 @@ impl Importing {
 
     fn file_choice(self) -> AnyView {
         let error = self.uploading.field("file");
-        let none = memo(move || self.files.with(Vec::is_empty));
-        let kept = move || (!none.get()).then(|| self.kept());
         let taken = Callback::new(move |()| self.take());
         let stays = move || error.get().map(|_| "Nothing was imported, and nothing of the file was kept.");
         view! {
             <p class="muted">
-                "NDJSON, JSON, YAML, or what etcdctl prints; which one it is the console sees by itself. Up to 512 MiB (of YAML 64 MiB) and 10 million keys. Keys go where the file says, whatever folder you come from. Nothing is written yet."
+                "JSON, YAML, CSV, TSV, .env, Java properties, etcdctl output or a Consul export, optionally compressed with gzip. Up to 512 MiB. Keys keep the names in the file. Nothing is written until you start the import."
             </p>
             {self.upload.view(taken, "the console reads it to its end")}
             <p class="field-error" role="alert">{move || error.get()}</p>
             <p class="muted">{move || stays()}</p>
             <ProblemBox problem=self.uploading.general()/>
-            {move || kept()}
         }
         .into_any()
     }
 
-    /// The chosen file is sent.
+    /// Uploads the selected file, and again whenever the options have changed meanwhile.
     fn take(self) {
+        self.local.set(true);
         self.uploading.run(move || async move {
             let Some((name, size)) = self.upload.chosen() else { return Ok(()) };
             if size > FILE_MAX {
                 // Told before a byte is sent.
                 return Err(Problem::field("file", format!("The file is larger than {} MiB", FILE_MAX >> 20)).into());
             }
-            let path = routes::upload_key_file(&self.cluster.get_value(), &name);
-            if let Some(kept) = self.upload.send::<KeyFile>(&path).await? {
-                let _ = self.files.try_update(|files| files.insert(0, kept.clone()));
-                let _ = self.chosen.try_set(Some(kept));
+            let cluster = self.cluster.get_value();
+            let selected = move || untrack(|| self.options.get());
+            while let Some(options) = selected() {
+                if let Some(misread) = self.chosen.try_update(Option::take).flatten() {
+                    let _ = self.files.try_update(|files| files.retain(|file| file.id != misread.id));
+                    // If this fails, the copy expires like any other upload.
+                    let _ = rpc::keys::drop_key_file(cluster.clone(), misread.id).await;
+                }
+                let answer = self.upload.send::<KeyFile>(&routes::upload_key_file(&cluster, &name, options)).await;
+                if let Ok(Some(kept)) = &answer {
+                    let _ = self.files.try_update(|files| files.insert(0, kept.clone()));
+                    let _ = self.chosen.try_set(Some(kept.clone()));
+                }
+                if selected() == Some(options) || matches!(answer, Ok(None)) {
+                    return answer.map(drop);
+                }
             }
             Ok(())
         });
@@ -203,7 +236,9 @@ impl Importing {
     fn kept_line(self, file: &KeyFile) -> AnyView {
         let taken = file.clone();
         let take = Callback::new(move |()| {
+            self.upload.cancel();
             self.uploading.problem.set(None);
+            self.local.set(false);
             self.chosen.set(Some(taken.clone()));
         });
         view! {

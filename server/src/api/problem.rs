@@ -76,7 +76,7 @@ pub async fn complete(request: Request, next: Next) -> Response {
         StatusCode::METHOD_NOT_ALLOWED => (ProblemKind::Invalid, "This path does not take this method"),
         StatusCode::PAYLOAD_TOO_LARGE => (
             ProblemKind::Invalid,
-            "The body is too large; 1 MiB is the most, 4 MiB where a value is written, 512 MiB for a file of keys",
+            "The body is too large; 1 MiB is the most, 16 MiB where a value is written, 512 MiB for a file of keys",
         ),
         StatusCode::GATEWAY_TIMEOUT => (ProblemKind::Unavailable, "The answer took too long"),
         _ => return response,

@@ -25,7 +25,7 @@ use quorate_core::{
 };
 use quorate_domain::{
     ClusterId, KeyFileId, Problem, Scope,
-    keys::{Key, KeyFile},
+    keys::{ImportDecoding, ImportFormat, ImportOptions, Key, KeyFile},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -45,9 +45,38 @@ pub struct UploadQuery {
     #[serde(default)]
     #[param(value_type = Option<String>)]
     pub name: String,
-    /// `ndjson`, `json`, `yaml`, `etcdctl` for what `etcdctl get -w json` prints, `etcdctl-simple` for what `etcdctl get` does;
-    /// told by its beginning without it.
+    /// `ndjson`, `json`, `json-map`, `yaml`, `etcdctl`, `etcdctl-simple`, `consul`, `csv`, `tsv`, `env` or `properties`.
+    /// Detected if absent.
     pub format: Option<String>,
+    /// The encoding to remove: `base64` or `hex` from keys and values, or `base64-values` from values only.
+    pub decode: Option<String>,
+    /// Read backslashes as ordinary characters and not as escape sequences.
+    #[serde(default)]
+    pub literal_backslashes: bool,
+}
+
+impl UploadQuery {
+    fn options(&self) -> Result<ImportOptions, Problem> {
+        Ok(ImportOptions {
+            format: choice("format", self.format.as_deref(), &ImportFormat::ALL, ImportFormat::as_str)?,
+            decode: choice("decode", self.decode.as_deref(), &ImportDecoding::ALL, ImportDecoding::as_str)?,
+            literal_backslashes: self.literal_backslashes,
+        })
+    }
+}
+
+/// Looks up an optional query parameter among its allowed values.
+fn choice<T: Copy>(
+    field: &str,
+    given: Option<&str>,
+    all: &[T],
+    name: fn(T) -> &'static str,
+) -> Result<Option<T>, Problem> {
+    let unknown = || {
+        let names: Vec<&str> = all.iter().copied().map(name).collect();
+        Problem::field(field, format!("Unknown value for {field}. Use one of: {}", names.join(", ")))
+    };
+    given.map(|given| all.iter().copied().find(|value| name(*value) == given).ok_or_else(unknown)).transpose()
 }
 
 /// Whether a kept file goes out with what is masked.
@@ -85,9 +114,7 @@ pub async fn kept(
     body: Body,
 ) -> Result<KeyFile, ApiProblem> {
     let permit = state.console.permit::<act::WriteKeys>(actor, Scope::Cluster(cluster)).await?;
-    let format = query.format.as_deref().map(str::parse::<FileFormat>).transpose();
-    let format = format.map_err(|unknown| Problem::field("format", unknown.to_string()))?;
-    Ok(state.console.keep_key_file(&permit, &query.name, format, body.into_data_stream()).await?)
+    Ok(state.console.keep_key_file(&permit, &query.name, query.options()?, body.into_data_stream()).await?)
 }
 
 /// Keys and values below a prefix, to be saved.

@@ -5,6 +5,7 @@ mod awkward;
 mod crash;
 mod edits;
 mod files;
+mod formats;
 mod reading;
 mod rights;
 mod roles;

@@ -20,7 +20,8 @@ use leptos::{ev, prelude::*};
 use quorate_domain::{
     LeaseId, Problem, ProblemKind,
     keys::{
-        EditAnswer, EditOutcome, Encoding, Form, Key, LeaseChoice, PutKey, Syntax, VALUE_MAX, ValueQuery, ValueView,
+        DEFAULT_VALUE_MAX, EditAnswer, EditOutcome, Encoding, Form, Key, LeaseChoice, PutKey, Syntax, ValueQuery,
+        ValueView,
     },
     wide::Wide,
 };
@@ -167,14 +168,12 @@ fn size_of(text: &str, encoding: Encoding) -> usize {
     }
 }
 
-/// `12 B of at most 1.4 MiB`, and whether that is too much.
+/// The size of a value, and whether it exceeds etcd's default limit. The cluster may allow more, so that is only a warning.
 pub(super) fn size_words(text: &str, encoding: Encoding) -> (String, bool) {
     let size = size_of(text, encoding);
-    let words = format!("{} of at most {}", format::bytes(size as u64), format::bytes(VALUE_MAX as u64));
-    if size > VALUE_MAX {
-        return (format!("{words}: too large. etcd refuses requests of more than 1.5 MiB, so it is not sent."), true);
-    }
-    (words, false)
+    let large = size > DEFAULT_VALUE_MAX;
+    let warning = if large { ". etcd rejects values of this size unless --max-request-bytes is raised." } else { "" };
+    (format!("Size: {}{warning}", format::bytes(size as u64)), large)
 }
 
 /// Reads the whole value and opens the editor.
@@ -228,7 +227,7 @@ fn editable(view: &ValueView) -> Option<Encoding> {
 
 /// Sends the draft; a race that is lost leads to the merge.
 pub(super) fn save(opened: Opened, draft: Draft, task: Task, syntax: Syntax) {
-    if task.busy.get_untracked() || size_words(&draft.text.read_untracked(), draft.encoding).1 {
+    if task.busy.get_untracked() {
         return;
     }
     let put = match draft.put(opened.name(), syntax) {
@@ -316,10 +315,9 @@ fn form(opened: Opened, draft: Draft, task: Task) -> AnyView {
         }
     };
     let size = memo(move || draft.text.with(|text| size_words(text, draft.encoding)));
-    let too_large = Signal::derive(move || size.with(|(_, too_large)| *too_large));
     let wrong = task.field("value");
     let unchecked = Callback::new(move |()| save(opened, draft, task, Syntax::Any));
-    let anyway = move || if too_large.get() { None } else { anyway(draft, wrong, unchecked) };
+    let anyway = move || anyway(draft, wrong, unchecked);
     let cancel = Callback::new(move |()| opened.draft.set(None));
     let checks = [("any", "Nothing"), ("json", "JSON"), ("yaml", "YAML")];
     let checks = checks.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
@@ -332,14 +330,14 @@ fn form(opened: Opened, draft: Draft, task: Task) -> AnyView {
         <form class="form key-form" on:submit=submit on:keydown=keydown>
             {packed}
             <TextArea label=label name="value" value=draft.text rows=16 error=wrong/>
-            <p class="muted" class:tone-bad=move || too_large.get() role="status">{move || size.with(|(words, _)| words.clone())}</p>
+            <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large) role="status">{move || size.with(|(words, _)| words.clone())}</p>
             <div class="form-grid">
                 {text.then(|| view! { <Select label="Check that it is" name="syntax" value=draft.syntax options=checks/> })}
                 {lease_fields(draft.lease, draft.lease_id, task)}
             </div>
             <ProblemBox problem=task.general()/>
             <div class="form-actions key-actions">
-                <Button label="Save" look=Look::Primary submit=true busy=task.busy disabled=too_large/>
+                <Button label="Save" look=Look::Primary submit=true busy=task.busy/>
                 {move || anyway()}
                 <Button label="Cancel" on_press=cancel/>
                 <span class="muted"><kbd>"Ctrl S"</kbd>{move || format!(" saved only if still at rev {}", format::count(draft.seen.get().0))}</span>
@@ -366,13 +364,13 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn a_size_is_that_of_the_bytes_and_too_much_is_said_before_it_is_sent() {
+    fn the_size_counts_bytes_and_warns_above_the_default_limit() {
         assert_eq!(size_of("ключ", Encoding::Text), 8);
         assert_eq!(size_of("AAE=\n", Encoding::Base64), 2);
         assert_eq!(size_of("AAEC", Encoding::Base64), 3);
-        assert!(!size_words(&"x".repeat(VALUE_MAX), Encoding::Text).1);
-        let (words, too_large) = size_words(&"x".repeat(VALUE_MAX + 1), Encoding::Text);
-        assert!(too_large && words.contains("not sent"), "{words}");
+        assert!(!size_words(&"x".repeat(DEFAULT_VALUE_MAX), Encoding::Text).1);
+        let (words, too_large) = size_words(&"x".repeat(DEFAULT_VALUE_MAX + 1), Encoding::Text);
+        assert!(too_large && words.contains("--max-request-bytes"), "{words}");
     }
 
     #[test]

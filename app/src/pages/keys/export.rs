@@ -126,7 +126,7 @@ fn masked_words(reveal: bool) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::keys::YAML_MAX;
+    use quorate_domain::keys::DOCUMENT_MAX;
 
     #[test]
     fn a_revision_is_a_number_or_now() {
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn each_format_says_what_it_is_for_and_each_choice_what_it_leaves_out() {
         assert!(FORMATS.iter().all(|(name, ..)| !purpose(name).is_empty()));
-        assert!(purpose("yaml").contains(&format::bytes(YAML_MAX)));
+        assert!(purpose("yaml").contains(&format::bytes(DOCUMENT_MAX)));
         assert!(masked_words(false).contains("left out") && masked_words(true).contains("audit trail"));
     }
 }

@@ -4,7 +4,7 @@
 
 use super::{
     detail::Opened,
-    editor::{Draft, Lost, anyway, save, size_words},
+    editor::{Draft, Lost, anyway, save},
 };
 use crate::{
     components::{
@@ -63,7 +63,7 @@ pub(super) fn merge(opened: Opened, draft: Draft, lost: Lost, task: Task) -> Any
         opened.browser.changed(&opened.name());
     });
     let take = (!gone).then(|| view! { <Button label="Take theirs" on_press=take/> });
-    let unfit = memo(move || draft.text.with(|text| is_unfit(text, draft.encoding)));
+    let unfit = memo(move || draft.text.with(|text| conflicts_left(text) > 0));
     let wrong = task.field("value");
     let anyway = move || if unfit.get() { None } else { anyway(draft, wrong, unchecked) };
     let label = if gone { "Make it again".to_owned() } else { format!("Save over rev {}", format::count(revision.0)) };
@@ -160,11 +160,6 @@ fn both(opened: Opened, draft: Draft, query: MergeQuery) -> AnyView {
     .into_any()
 }
 
-/// Whether a text must not be saved as it is: it is too large, or still says both somewhere.
-fn is_unfit(text: &str, encoding: Encoding) -> bool {
-    size_words(text, encoding).1 || conflicts_left(text) > 0
-}
-
 /// Places of a text where it still says both, by the markers that are left in it.
 fn conflicts_left(text: &str) -> usize {
     let (begins, ends) = text.lines().fold((0, 0), |(begins, ends), line| {
@@ -211,7 +206,6 @@ fn pane(title: &'static str, text: String) -> AnyView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::keys::VALUE_MAX;
 
     #[test]
     fn a_key_that_is_gone_is_not_called_changed() {
@@ -230,9 +224,8 @@ mod tests {
     #[test]
     fn what_still_says_both_is_not_saved() {
         let merged = "{\n<<<<<<< mine\n\"a\": 1\n=======\n\"a\": 2\n>>>>>>> theirs\n}";
-        assert!(is_unfit(merged, Encoding::Text));
-        assert!(!is_unfit("{\n\"a\": 2\n}", Encoding::Text));
-        assert!(is_unfit(&"x".repeat(VALUE_MAX + 1), Encoding::Text));
+        assert_eq!(conflicts_left(merged), 1);
+        assert_eq!(conflicts_left("{\n\"a\": 2\n}"), 0);
     }
 
     #[test]

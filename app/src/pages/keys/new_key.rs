@@ -90,7 +90,6 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
             .then(|| view! { <Button label="Save anyway" busy=task.busy on_press=anyway/> })
     };
     let size = memo(move || value.with(|value| size_words(value, encoding.get())));
-    let too_large = Signal::derive(move || size.with(|(_, too_large)| *too_large));
     let checks = [("any", "Nothing"), ("json", "JSON"), ("yaml", "YAML")];
     let checks = checks.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
     let givens = [("text", "Text, as it is"), ("base64", "Base64, for any bytes")];
@@ -105,13 +104,13 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
         <form class="form" on:submit=submit>
             <Field label="Key" name="new_key" value=name mono=true hint=KEY_HINT error=task.field("key")/>
             <TextArea label="Value" name="new_value" value=value error=wrong/>
-            <p class="muted">{move || size.with(|(words, _)| words.clone())}</p>
+            <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large)>{move || size.with(|(words, _)| words.clone())}</p>
             <Select label="The value is given as" name="new_encoding" value=given options=givens/>
             {move || checked()}
             <Field label="Lease (may stay empty)" name="new_lease" value=lease mono=true error=task.field("lease_id")/>
             <ProblemBox problem=task.general()/>
             <div class="form-actions">
-                <Button label="Create" look=Look::Primary submit=true busy=task.busy disabled=too_large/>
+                <Button label="Create" look=Look::Primary submit=true busy=task.busy/>
                 {move || anyway()}
                 <Button label="Cancel" on_press=cancel/>
             </div>

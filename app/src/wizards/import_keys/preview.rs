@@ -181,7 +181,7 @@ impl Preview {
 
 /// Adds what was seen in the next part of the file.
 fn add(told: &mut ImportPreview, next: ImportPreview) {
-    let ImportPreview { looked, of, adds, changes, same, skipped, problems, sample, unnamed, next } = next;
+    let ImportPreview { looked, of, adds, changes, same, skipped, problems, sample, unnamed, next, parsed: _ } = next;
     for (sum, more) in [
         (&mut told.looked, looked),
         (&mut told.adds, adds),

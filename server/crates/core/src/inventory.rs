@@ -251,6 +251,7 @@ impl Inventory for ConsoleInventory {
             actor: by.to_string(),
             why: why.to_owned(),
             until: self.now().plus_millis(KEPT_MILLIS),
+            parsed: None,
         };
         let mut tx = self.0.0.store.begin().await.map_err(words)?;
         // What is kept is the way back: it is refused before anything is changed, and never once it was begun.

@@ -15,7 +15,7 @@ use crate::{
 use quorate_domain::{
     Action, ClusterId, Problem, ProblemKind, Role, Scope, Seen, Timestamp,
     ids::SnapshotId,
-    keys::KeyFile,
+    keys::{ImportFormat, KeyFile},
     snapshots::{OpenedSnapshot, OpeningPhase, Snapshot, TakeKeys},
     wide::Wide,
 };
@@ -304,7 +304,7 @@ impl Console {
             reveal: true,
         };
         let export = self.export_keys(from, &query).await?;
-        self.keep_key_file(to, &format!("{name} {}", take.prefix), Some(FileFormat::Ndjson), export.parts).await
+        self.keep_key_file(to, &format!("{name} {}", take.prefix), ImportFormat::Ndjson.into(), export.parts).await
     }
 
     fn reaches_opened(&self, permit: &Permit<act::ReadSnapshots>, id: &ClusterId) -> Result<(), CoreError> {

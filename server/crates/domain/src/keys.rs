@@ -4,12 +4,14 @@
 
 mod bulk;
 mod edit;
+mod format;
 mod key;
 mod rules;
 mod value;
 
 pub use bulk::*;
 pub use edit::*;
+pub use format::*;
 pub use key::{BadEscape, KEY_MAX, Key, hidden};
 pub use rules::*;
 pub use value::*;

@@ -117,7 +117,8 @@ impl EtcdError {
 
     /// Whether the request is larger than the member takes (`--max-request-bytes`).
     pub fn is_too_large(&self) -> bool {
-        self.is_refusal("request is too large") || self.is_refusal("trying to send message larger than max")
+        // Beyond 512 KiB over the limit, gRPC rejects the message before etcd sees it.
+        self.is_refusal("request is too large") || self.is_refusal("message larger than max")
     }
 
     /// Whether the lease that was named has ended or never was.

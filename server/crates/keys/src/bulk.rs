@@ -1,10 +1,10 @@
 //! What becomes of a record that is imported. Invariant: pure; the preview, the plan and the operation itself ask here, so that
 //! what was shown is what is done. A key that has its value already is left alone, so doing it twice does it once.
 
-use crate::files::{EtcdctlHeader, ExportError, FileFormat, ImportError, Record, Writer, read};
-use quorate_domain::keys::{ImportMode, ImportWhat, KEY_MAX, Key, VALUE_MAX};
+use crate::files::{EtcdctlHeader, ExportError, FileFormat, ImportError, Record, Writer, stored_record};
+use quorate_domain::keys::{DEFAULT_VALUE_MAX, ImportMode, ImportWhat, KEY_MAX, Key};
 use quorate_etcd::{EtcdError, MemberClient, Pair, stride::less};
-use std::{collections::BTreeMap, io::Cursor, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 /// The most keys of one transaction; etcd takes 128 (`--max-txn-ops`).
 pub const BATCH_KEYS: usize = 100;
@@ -12,8 +12,9 @@ pub const BATCH_KEYS: usize = 100;
 pub const BATCH_BYTES: usize = 1 << 20;
 /// A part of a kept file ends with the line that brings it to this many bytes.
 const PART_BYTES: usize = 1 << 20;
-/// A record of a file may be this long: the largest value of etcd is 2 MiB as base64, and six times as much as escaped text.
-pub const LINE_MAX: usize = 16 << 20;
+/// The advice that goes with [`oversized`].
+pub const OVERSIZED_ADVICE: &str =
+    "etcd will reject the value unless the members run with a higher --max-request-bytes";
 
 /// Cuts records into batches that fit into one transaction each.
 pub fn batches(records: Vec<Record>) -> Vec<Vec<Record>> {
@@ -38,7 +39,7 @@ pub fn batches(records: Vec<Record>) -> Vec<Vec<Record>> {
 /// # Errors
 /// It is not what [`PartWriter`] made.
 pub fn records_of(part: &str) -> Result<Vec<Record>, ImportError> {
-    read(Cursor::new(part.as_bytes()), FileFormat::Ndjson, usize::MAX).collect()
+    part.lines().zip(1..).map(|(line, number)| stored_record(line, number)).collect()
 }
 
 /// Writes records as parts of a kept file: whole lines of NDJSON.
@@ -172,13 +173,14 @@ pub fn unfit(record: &Record) -> Option<String> {
     if record.key.is_empty() {
         return Some("the key is empty; etcd knows no empty one".into());
     }
-    if record.key.0.len() > KEY_MAX {
-        return Some(format!("the key has {} bytes; {KEY_MAX} is the most", record.key.0.len()));
-    }
-    (record.key.0.len() + record.value.len() > VALUE_MAX).then(|| {
-        let bytes = record.value.len();
-        format!("the value has {bytes} bytes; etcd takes {VALUE_MAX} unless --max-request-bytes says otherwise")
-    })
+    let length = record.key.0.len();
+    (length > KEY_MAX).then(|| format!("the key has {length} bytes; {KEY_MAX} is the most"))
+}
+
+/// Describes a record that exceeds etcd's default request size. Only etcd knows the actual limit.
+pub fn oversized(record: &Record) -> Option<String> {
+    (record.key.0.len() + record.value.len() > DEFAULT_VALUE_MAX)
+        .then(|| format!("the value has {} bytes, which exceeds etcd's default request size", record.value.len()))
 }
 
 #[cfg(test)]
@@ -282,7 +284,12 @@ mod tests {
     fn what_etcd_would_refuse_is_told_without_the_value() {
         assert_eq!(unfit(&record("x", None)), None);
         assert!(unfit(&Record::default()).is_some_and(|why| why.contains("empty")));
-        let large = Record { value: vec![b'x'; VALUE_MAX], ..record("", None) };
-        assert!(unfit(&large).is_some_and(|why| why.contains("max-request-bytes") && !why.contains("xxx")));
+    }
+
+    #[test]
+    fn a_value_above_the_default_request_size_is_only_a_warning() {
+        let large = Record { value: vec![b'x'; DEFAULT_VALUE_MAX], ..record("", None) };
+        assert_eq!((unfit(&large), oversized(&record("x", None))), (None, None));
+        assert!(oversized(&large).is_some_and(|reason| reason.contains("1568768 bytes")));
     }
 }

@@ -1,20 +1,30 @@
-//! Files of keys: what an export writes and an import reads. Invariants: no byte of a key or value is lost in any format;
-//! a writer holds one record, a reader one as well, or a YAML file of bounded size; what is wrong is told with its line and
-//! never repeats a value. Which keys go out and what becomes of those that come in is decided elsewhere.
+//! Export and import files. No export format loses a byte. A reader never guesses silently, bounds its memory, and
+//! reports errors and warnings by line number without quoting the file.
 
+mod assignments;
+mod detect;
 mod entry;
-mod list;
+mod fields;
+mod input;
+mod json;
+mod plain;
 mod read;
+mod table;
+mod tree;
 mod write;
+mod yaml;
 
-pub use read::{Records, at_record, read};
+pub(crate) use entry::stored_record;
+pub use read::read;
 pub use write::{EtcdctlHeader, ExportError, Writer};
 
 use quorate_domain::{ids::LeaseId, keys::Key, wide::Wide};
 use quorate_etcd::Pair;
-use std::str::FromStr;
+use std::{fmt, io, str::FromStr};
 
-/// How a file of keys is written.
+const BACKSLASH_ADVICE: &str = "To keep backslashes, select Literal backslashes (API: literal_backslashes=true).";
+
+/// The format of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileFormat {
     /// One JSON object a line: `{"key": …, "value": …}`, or `value_base64` where the value is no UTF-8.
@@ -25,14 +35,11 @@ pub enum FileFormat {
     Yaml,
     /// What `etcdctl get -w json` prints: keys and values in base64.
     Etcdctl,
-    /// What `etcdctl get` prints: a line with the key, a line with the value.
-    EtcdctlSimple,
 }
 
 impl FileFormat {
     /// All, as offered.
-    pub const ALL: [FileFormat; 5] =
-        [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl, FileFormat::EtcdctlSimple];
+    pub const ALL: [FileFormat; 4] = [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl];
 
     /// As in requests.
     pub fn as_str(self) -> &'static str {
@@ -41,7 +48,6 @@ impl FileFormat {
             FileFormat::Json => "json",
             FileFormat::Yaml => "yaml",
             FileFormat::Etcdctl => "etcdctl",
-            FileFormat::EtcdctlSimple => "etcdctl-simple",
         }
     }
 
@@ -51,7 +57,6 @@ impl FileFormat {
             FileFormat::Ndjson => "ndjson",
             FileFormat::Json | FileFormat::Etcdctl => "json",
             FileFormat::Yaml => "yaml",
-            FileFormat::EtcdctlSimple => "txt",
         }
     }
 
@@ -61,14 +66,13 @@ impl FileFormat {
             FileFormat::Ndjson => "application/x-ndjson",
             FileFormat::Json | FileFormat::Etcdctl => "application/json",
             FileFormat::Yaml => "application/yaml",
-            FileFormat::EtcdctlSimple => "text/plain; charset=utf-8",
         }
     }
 }
 
 /// The text names no format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("Choose one of the formats ndjson, json, yaml, etcdctl and etcdctl-simple")]
+#[error("Choose one of the formats ndjson, json, yaml and etcdctl")]
 pub struct UnknownFormat;
 
 impl FromStr for FileFormat {
@@ -76,30 +80,6 @@ impl FromStr for FileFormat {
 
     fn from_str(text: &str) -> Result<Self, UnknownFormat> {
         FileFormat::ALL.into_iter().find(|format| format.as_str() == text).ok_or(UnknownFormat)
-    }
-}
-
-/// What a file with these first bytes (some hundred are enough) most likely is.
-pub fn detect(first: &[u8]) -> FileFormat {
-    let first = String::from_utf8_lossy(first);
-    let text = first.trim_start_matches('\u{feff}').trim_start();
-    let begins = |text: &str, name: &str| {
-        let rest = text.trim_start_matches(|c: char| c == '{' || c.is_whitespace());
-        rest.strip_prefix('"').is_some_and(|rest| rest.starts_with(name))
-    };
-    let yaml = ["- ", "-\n", "---", "#"].iter().any(|start| text.starts_with(start));
-    if text.starts_with('[') {
-        FileFormat::Json
-    } else if text.starts_with('{') {
-        // etcdctl writes the header first, and a list or a count where it leaves that out.
-        let etcdctl = ["header\"", "kvs\"", "count\""].iter().any(|name| begins(text, name));
-        if etcdctl { FileFormat::Etcdctl } else { FileFormat::Ndjson }
-    } else if yaml {
-        FileFormat::Yaml
-    } else if text.is_empty() {
-        FileFormat::Ndjson
-    } else {
-        FileFormat::EtcdctlSimple
     }
 }
 
@@ -137,14 +117,43 @@ impl From<Pair> for Record {
     }
 }
 
-/// What is wrong with a file.
+/// An error in an import file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("Line {line}: {message}")]
 pub struct ImportError {
-    /// The line, from 1.
-    pub line: u64,
-    /// What is wrong and what would be right; nothing of the file is repeated.
+    /// The line, from 1, unless the error concerns the whole file.
+    pub line: Option<u64>,
+    /// The cause and the remedy. Never quotes the file.
     pub message: String,
+}
+
+impl ImportError {
+    fn at(line: u64, message: impl Into<String>) -> Self {
+        Self { line: Some(line), message: message.into() }
+    }
+
+    fn file(message: impl Into<String>) -> Self {
+        Self { line: None, message: message.into() }
+    }
+}
+
+impl fmt::Display for ImportError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.line {
+            Some(line) => write!(f, "Line {line}: {}", self.message),
+            None => f.write_str(&self.message),
+        }
+    }
+}
+
+impl From<io::Error> for ImportError {
+    fn from(error: io::Error) -> Self {
+        Self::file(format!("Cannot read the file: {error}."))
+    }
+}
+
+/// Prefixes `reason` with the record's number if that differs from its line.
+pub fn at_record(number: u64, line: u64, reason: &str) -> String {
+    if number == line { reason.to_owned() } else { format!("record {number}: {reason}") }
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ pub(crate) mod yaml;
 pub use check::check;
 pub use line::{excerpt, preview};
 
-pub(crate) use check::{json_reason, yaml_reason};
 pub(crate) use hex::{hex, prefix_for as hex_prefix};
 pub(crate) use packed::unpack;
 
@@ -25,12 +24,12 @@ use quorate_domain::keys::{Form, ValueView};
 /// Bytes of text that a first look shows.
 pub const PREVIEW: usize = 256 * 1024;
 /// Bytes of text that are shown when all is asked for; the rest is for a download.
-pub const MOST: usize = 4 * 1024 * 1024;
+pub const MOST: usize = 16 * 1024 * 1024;
 /// Lines that a tree has at most.
 pub const TREE_LINES: usize = 5000;
 
 /// A masked view, unmasked: what `value` looks like, in the form that is asked for where it applies, else as it is detected. A
-/// first look is 256 KiB of text; with `all` it is 4 MiB. A tree has at most 5000 lines.
+/// first look is 256 KiB of text; with `all` it is 16 MiB. A tree has at most 5000 lines.
 pub fn show(masked: ValueView, value: &[u8], asked: Option<Form>, all: bool) -> ValueView {
     let unpacked = unpack(value);
     let inner = unpacked.bytes.as_ref();

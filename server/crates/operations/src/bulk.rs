@@ -19,7 +19,7 @@ use quorate_domain::{
 use quorate_etcd::MemberClient;
 use quorate_keys::{
     Reader,
-    bulk::{self, decide, unfit},
+    bulk::{self, decide, oversized, unfit},
     files::{Record, at_record},
 };
 use secrecy::ExposeSecret;
@@ -68,6 +68,8 @@ pub(crate) struct Forecast {
     pub stay: u64,
     /// The first that cannot be written: its line in a file that was uploaded, or else its number, and why.
     pub unfit: Option<String>,
+    /// The first record to be written that exceeds etcd's default request size.
+    pub oversized: Option<String>,
     /// The first that would be made or replaced.
     pub sample: Vec<Key>,
 }
@@ -196,6 +198,9 @@ impl Forecast {
         };
         *counted += 1;
         let moves = matches!(what, ImportWhat::Add | ImportWhat::Change);
+        if moves && self.oversized.is_none() {
+            self.oversized = oversized(record).map(|why| unfit_words(record, self.looked, &why));
+        }
         if moves && self.sample.len() < SAMPLE {
             self.sample.push(record.key.clone());
         }
@@ -220,8 +225,11 @@ impl Forecast {
         let answer = if words.is_empty() { "there are none".to_owned() } else { format!("{part}{}", words.join(", ")) };
         let mut checks = vec![Check::new("keys", "", verdict, answer, "There is nothing to do")];
         if let Some(words) = &self.unfit {
-            let advice = "Take it out of what is written, or raise etcd's limits, then plan again";
+            let advice = "Remove or rename the key, then plan again";
             checks.push(Check::new("fit", "", Verdict::Fail, words.clone(), advice));
+        }
+        if let Some(reason) = &self.oversized {
+            checks.push(Check::new("size", "", Verdict::Warn, reason.clone(), bulk::OVERSIZED_ADVICE));
         }
         checks.extend(sample(&self.sample, self.adds + self.changes, "are made or replaced"));
         checks

@@ -2,11 +2,17 @@
 //! for readers only once all of its parts are; files go when their time is over (`prune`) and no unfinished operation needs them, and with
 //! their cluster. What is in a part, whole lines of NDJSON, is `quorate_keys`' business.
 
-use crate::{Result, Store, StoreError, Tx, cells::Cells, seal::Place, secrets::sealed, tx::Db};
+use crate::{
+    Result, Store, StoreError, Tx,
+    cells::{Cells, json},
+    seal::Place,
+    secrets::sealed,
+    tx::Db,
+};
 use quorate_domain::{
     ClusterId, Timestamp,
     ids::KeyFileId,
-    keys::{Key, KeyFile},
+    keys::{Key, KeyFile, ParseReport},
     wide::Wide,
 };
 use secrecy::SecretString;
@@ -47,7 +53,7 @@ pub(crate) const DROP_OVER: &str = concat!(
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
-            "SELECT id, cluster, name, bytes, keys, at, actor, why, until, parts, prefix FROM key_files
+            "SELECT id, cluster, name, bytes, keys, at, actor, why, until, parts, prefix, parsed_json FROM key_files
              WHERE parts IS NOT NULL AND (until > ? OR ",
             needed!(),
             ") AND ",
@@ -68,6 +74,7 @@ fn kept(row: &SqliteRow) -> Result<KeptKeyFile> {
         actor: row.cell("actor")?,
         why: row.cell("why")?,
         until: row.at("until")?,
+        parsed: row.json("parsed_json")?,
     };
     Ok(KeptKeyFile { file, parts: row.count("parts")?, prefix: Key(row.cell("prefix")?) })
 }
@@ -240,6 +247,16 @@ impl Tx {
         .bind(id.as_str())
         .bind(parts);
         self.change(query, "ending a file of keys", || StoreError::not_found("whole file", id)).await
+    }
+
+    /// Records how an uploaded file was parsed.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn set_key_file_report(&mut self, id: &KeyFileId, report: &ParseReport) -> Result<()> {
+        let query = sqlx::query("UPDATE key_files SET parsed_json = ? WHERE id = ?");
+        self.execute(query.bind(json("parsed_json", report)?).bind(id.as_str()), "recording a file's format").await?;
+        Ok(())
     }
 
     /// Drops a file. One that is not there is fine.

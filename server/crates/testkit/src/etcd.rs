@@ -56,6 +56,14 @@ impl EtcdCluster {
     /// # Panics
     /// As [`Self::start`].
     pub async fn start_version(version: &str, size: usize) -> Self {
+        Self::start_with_flags(version, size, &[]).await
+    }
+
+    /// The same with additional etcd flags.
+    ///
+    /// # Panics
+    /// As [`Self::start`].
+    pub async fn start_with_flags(version: &str, size: usize, flags: &[String]) -> Self {
         let ip = own_address();
         let token = format!("test-{ip}");
         let wire = Wire::new();
@@ -69,7 +77,7 @@ impl EtcdCluster {
             .into_iter()
             .map(|shape| {
                 wire.name(bootstrap_member_id(std::slice::from_ref(&shape.peer_url), &token), &shape.peer_url);
-                EtcdProcess::start(&binary, shape, &initial.join(","), &token, "new", &[])
+                EtcdProcess::start(&binary, shape, &initial.join(","), &token, "new", flags)
             })
             .collect();
         let cluster = Self { members, wire, binary, token, ip };

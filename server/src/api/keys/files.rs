@@ -79,8 +79,9 @@ pub struct FileKeyQuery {
     key: Key,
 }
 
-/// Keeps a file of keys, so that it can be looked through and imported. The body is the file, at most 512 MiB (64 MiB of YAML) and ten
-/// million keys; one with a broken line is refused, and the message at `file` names the line.
+/// Upload a file of keys for preview and import. The body is the file, optionally compressed with gzip: at most 512 MiB and
+/// ten million keys, or 64 MiB for YAML, JSON maps, `.env` and properties. `parsed` in the response has the format and any
+/// warnings. An unrecognized or invalid file is refused with a message at `file`.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/files", tag = "keys",
     params(("id" = ClusterId, Path), UploadQuery),
     request_body(content = [u8], content_type = "application/octet-stream"),

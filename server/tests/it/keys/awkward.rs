@@ -4,7 +4,7 @@ use super::{Keys, field, outcome, wide};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use quorate_domain::{
     Role,
-    keys::{KEY_MAX, Key, VALUE_MAX},
+    keys::{KEY_MAX, Key},
 };
 use quorate_testkit::etcd::CALL;
 use reqwest::{Method, StatusCode};
@@ -138,16 +138,19 @@ async fn what_etcd_would_not_take_is_refused_at_the_field_by_page_and_api_alike(
         let value = STANDARD.encode(noise(length));
         json!({"key": "/large", "seen": "0", "value": value, "encoding": "base64"})
     };
-    let (status, problem) = keys.put_with(body(VALUE_MAX + 1)).await;
+    let (status, problem) = keys.put_with(body(1_600_000)).await;
     assert_eq!((status, field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "value"), "{problem}");
-    assert!(problem["title"].as_str().expect("words").contains(&VALUE_MAX.to_string()), "{problem}");
+    assert!(problem["title"].as_str().expect("words").contains("--max-request-bytes"), "{problem}");
+    // This size is rejected by gRPC, with another message.
     let (status, problem) = keys.put_with(body(4 << 20)).await;
+    assert_eq!((status, field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "value"), "{problem}");
+    let (status, problem) = keys.put_with(body(13 << 20)).await;
     assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
     assert!(problem["title"].as_str().expect("words").contains("MiB"), "{problem}");
 
     let browser = keys.app.logged_in("operator").await;
     let by_page = async |put: Value| browser.rpc("put_key", json!({"cluster": keys.cluster, "put": put})).await;
-    let refused = by_page(body(VALUE_MAX + 1)).await;
+    let refused = by_page(body(1_600_000)).await;
     assert!(refused.status().is_client_error() || refused.status().is_server_error());
     let problem: Value = refused.json().await.expect("a problem");
     assert_eq!(field(&problem), "value", "{problem}");

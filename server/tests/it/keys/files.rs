@@ -70,7 +70,7 @@ async fn lists(keys: &Keys, many: usize) {
 }
 
 /// Plans, starts, and waits for the end.
-async fn run(keys: &Keys, kind: &str, params: Value) {
+pub(super) async fn run(keys: &Keys, kind: &str, params: Value) {
     let plan = keys.json(Method::POST, "/plans", json!({"kind": kind, "params": params})).await;
     let start = json!({"kind": kind, "params": plan["params"], "digest": plan["digest"]});
     let started = keys.json(Method::POST, "/operations", start).await;

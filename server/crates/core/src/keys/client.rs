@@ -257,8 +257,8 @@ pub(crate) fn key_problem(error: EtcdError) -> CoreError {
     } else if error.is_too_large() {
         problem(
             Invalid,
-            "etcd refuses a request of this size: it takes 1.5 MiB unless --max-request-bytes says otherwise",
-            "Nothing was changed. Give the members a larger limit, or keep less in one key.",
+            "etcd rejected the request: request is too large for its --max-request-bytes (1.5 MiB by default)",
+            "Nothing was changed. Raise the limit on all members, or store a smaller value.",
         )
     } else if error.is_lease_gone() {
         problem(

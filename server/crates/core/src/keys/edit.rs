@@ -17,7 +17,6 @@ use quorate_domain::{
     Action, ClusterId, Problem, ProblemKind, Scope,
     keys::{
         DeleteKey, EditAnswer, EditOutcome, Encoding, KEY_MAX, Key, LeaseChoice, MoveKey, PutKey, RestoreKey, Syntax,
-        VALUE_MAX,
     },
 };
 use quorate_etcd::{Change, Pair, PutLease, Write};
@@ -288,14 +287,6 @@ fn value_of(put: &PutKey) -> Result<Vec<u8>, CoreError> {
             Problem::field("value", format!("This is no base64 (RFC 4648, with padding): {}", place(&bad)))
         })?,
     };
-    let size = value.len();
-    if size > VALUE_MAX {
-        let told = format!(
-            "The value has {size} bytes; at most {VALUE_MAX} fit into a request, which is what etcd takes unless its \
-             --max-request-bytes says otherwise. Nothing was sent"
-        );
-        return Err(Problem::field("value", told).into());
-    }
     if put.syntax != Syntax::Any {
         forms::check(&value, put.syntax).map_err(|error| Problem::invalid(vec![error]))?;
     }
@@ -343,11 +334,8 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_does_not_fit_is_refused_with_both_sizes() {
-        let (field, told) = at_field(value_of(&put(&"x".repeat(VALUE_MAX + 1))).expect_err("too large"));
-        assert_eq!(field, "value");
-        assert!(told.contains("1568769") && told.contains("1568768") && told.contains("--max-request-bytes"), "{told}");
-        assert_eq!(value_of(&put(&"x".repeat(VALUE_MAX))).expect("it fits").len(), VALUE_MAX);
+    fn the_size_of_a_value_is_left_to_etcd() {
+        assert_eq!(value_of(&put(&"x".repeat(2 << 20))).expect("accepted").len(), 2 << 20);
         assert_eq!(value_of(&put("")).expect("empty"), b"");
     }
 

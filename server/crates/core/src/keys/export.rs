@@ -8,7 +8,7 @@ use crate::{
     error::CoreError,
     permit::{Permit, act},
 };
-use quorate_domain::{Action, ClusterId, Problem, Scope, keys::Key, wide::Wide, words};
+use quorate_domain::{Action, ClusterId, Scope, keys::Key, wide::Wide, words};
 use quorate_etcd::{Range, RangeEnd, RangeReply};
 use quorate_keys::{
     KeyRange, Reader, Visible,
@@ -54,17 +54,13 @@ impl Console {
     /// Begins to write the keys below the permit's prefix into a file; the rest is written as it is taken.
     ///
     /// # Errors
-    /// `Invalid` at `format` for one that cannot hold every key; `Conflict` for a compacted revision; `Unreachable`.
+    /// `Conflict` for a compacted revision; `Unreachable`.
     pub async fn export_keys(
         &self,
         permit: &Permit<act::ReadValues>,
         query: &ExportQuery,
     ) -> Result<Export, CoreError> {
         let cluster = prefix_of(permit, &query.prefix)?;
-        if query.format == FileFormat::EtcdctlSimple {
-            let why = "Lines of etcdctl-simple cannot hold every key and value: choose another format";
-            return Err(Problem::field("format", why).into());
-        }
         let masked = self.key_settings_of(cluster).await?.masked;
         let mut readable = self.visible(permit.actor(), cluster, Action::ReadValues).await?;
         if query.exact {
@@ -159,11 +155,8 @@ impl Console {
     }
 }
 
-fn broken(error: ExportError) -> io::Error {
-    match error {
-        ExportError::Io(error) => error,
-        other => io::Error::other(other),
-    }
+fn broken(ExportError::Io(error): ExportError) -> io::Error {
+    error
 }
 
 /// The cluster of a permit, which must be for all keys below the prefix that was asked for.

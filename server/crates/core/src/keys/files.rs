@@ -12,21 +12,21 @@ use crate::{
 use futures::{Stream, StreamExt};
 use quorate_domain::{
     ClusterId, KeyFileId, Problem, ProblemKind,
-    keys::{FILE_KEYS_MAX, FILE_MAX, Key, KeyFile, YAML_MAX},
+    keys::{FILE_KEYS_MAX, FILE_MAX, ImportOptions, Key, KeyFile, ParseReport},
     operation::thousands,
     wide::Wide,
     words::counted,
 };
 use quorate_keys::{
     bulk::{self, PartWriter},
-    files::{ExportError, FileFormat, Record, at_record, detect, read},
+    files::{ExportError, Record, read},
 };
 use quorate_store::UPLOADED;
 use secrecy::SecretString;
 use sha2::{Digest, Sha256};
 use std::{
-    collections::HashSet,
-    io::{self, BufRead, BufReader, Read},
+    collections::HashMap,
+    io::{self, Read},
     time::Duration,
 };
 use tokio::{sync::mpsc, time::timeout};
@@ -43,7 +43,7 @@ const AHEAD: usize = 4;
 const NAME_MAX: usize = 120;
 
 impl Console {
-    /// Keeps a file of keys for the permit's cluster. `format` none: it is told by its beginning.
+    /// Parses an upload and stores its records for the permit's cluster.
     ///
     /// # Errors
     /// `Invalid` at `file` with the line that is broken; `Conflict` when all that is kept for the cluster would be too much;
@@ -52,18 +52,20 @@ impl Console {
         &self,
         permit: &Permit<act::WriteKeys>,
         name: &str,
-        format: Option<FileFormat>,
+        options: ImportOptions,
         body: impl Stream<Item = Result<B, E>> + Unpin,
     ) -> Result<KeyFile, CoreError> {
         let cluster = permit.cluster()?;
         let object = self.record_of(cluster).await?.name;
+        let full_name = name.to_owned();
         let name = name.chars().filter(|c| !c.is_control()).take(NAME_MAX).collect();
         let file = self.new_key_file(permit.actor(), cluster, name, UPLOADED.into());
         self.begin_key_file(&file).await?;
         let (to_reader, from_body) = mpsc::channel(AHEAD);
         let (to_store, parts) = mpsc::channel(AHEAD);
-        let reading =
-            tokio::task::spawn_blocking(move || take_apart(Incoming::new(from_body), format, FILE_KEYS_MAX, &to_store));
+        let reading = tokio::task::spawn_blocking(move || {
+            parse_upload(Incoming::new(from_body), &full_name, options, FILE_KEYS_MAX, &to_store)
+        });
         let (fed, kept, taken) = tokio::join!(feed(body, to_reader), self.keep_parts(&file.id, parts), reading);
         let taken = taken.map_err(|error| CoreError::caused("a file of keys could not be read", error));
         let whole = kept.and_then(|parts| fed.and(taken?.map_err(Into::into)).map(|taken| (parts, taken)));
@@ -89,6 +91,7 @@ impl Console {
             actor: actor.label(),
             why,
             until: at.plus_millis(BEGUN_MILLIS),
+            parsed: None,
         }
     }
 
@@ -144,7 +147,7 @@ impl Console {
         if let Some(part) = writer.rest() {
             let _ = parts.send(part).await;
         }
-        Ok(Taken { bytes: writer.bytes(), keys: writer.keys(), prefix: writer.prefix() })
+        Ok(Taken { bytes: writer.bytes(), keys: writer.keys(), prefix: writer.prefix(), parsed: None })
     }
 
     /// Begins a file. Without an end it goes after an hour.
@@ -164,7 +167,7 @@ impl Console {
         taken: Taken,
         row: AuditDraft,
     ) -> Result<KeyFile, CoreError> {
-        let Taken { bytes, keys, prefix } = taken;
+        let Taken { bytes, keys, prefix, parsed } = taken;
         (file.bytes, file.keys, file.until) = (Wide(bytes), Wide(keys), file.at.plus_millis(KEPT_MILLIS));
         let mut tx = self.0.store.begin().await?;
         if let Err(full) = self.make_room(&mut tx, &file.cluster, "", bytes).await {
@@ -172,9 +175,12 @@ impl Console {
             return self.forget_key_file(&file.id, full).await;
         }
         tx.end_key_file(&file.id, parts, (bytes, keys), &prefix, file.until).await?;
+        if let Some(report) = &parsed {
+            tx.set_key_file_report(&file.id, report).await?;
+        }
         row.write(&mut tx, self.0.clock.now()).await?;
         tx.commit().await?;
-        Ok(file)
+        Ok(KeyFile { parsed, ..file })
     }
 
     /// Nothing stays of a file that cannot be kept.
@@ -232,63 +238,49 @@ struct Taken {
     keys: u64,
     /// What all keys start with.
     prefix: Key,
+    parsed: Option<ParseReport>,
 }
 
-/// Reads a file of any format, with no more than `room` keys, and sends it on as parts.
-fn take_apart(
-    input: Incoming,
-    format: Option<FileFormat>,
-    room: usize,
+/// Parses an upload with at most `key_limit` keys and sends its records on in parts. Errors never quote a key, because in
+/// a misread file a key can be a secret.
+fn parse_upload(
+    input: impl Read,
+    name: &str,
+    options: ImportOptions,
+    key_limit: usize,
     parts: &mpsc::Sender<String>,
 ) -> Result<Taken, Problem> {
     let at_file = |why: String| Problem::field("file", why);
-    let mut input = BufReader::with_capacity(64 << 10, input);
-    let format = match format {
-        Some(format) => format,
-        None => detect(input.fill_buf().map_err(|error| at_file(error.to_string()))?),
-    };
-    let most = match format {
-        FileFormat::Yaml => YAML_MAX as usize,
-        _ => bulk::LINE_MAX,
-    };
     let mut writer = PartWriter::new().map_err(|error| at_file(error.to_string()))?;
-    let mut known: HashSet<[u8; 16]> = HashSet::new();
-    let mut records = read(input, format, most);
-    while let Some(record) = records.next() {
-        let record = record.map_err(|error| at_file(error.to_string()))?;
-        let line = records.line();
-        let wrong = |why: &str| at_file(format!("Line {line}: {}", at_record(writer.keys() + 1, line, why)));
-        if known.len() == room {
-            let most = thousands(room as u64);
-            return Err(wrong(&format!(
-                "a file has at most {most} keys, and here another one begins; bring it in parts"
-            )));
+    let mut first_lines: HashMap<[u8; 12], u32> = HashMap::new();
+    let report = read(input, name, options, |record| {
+        if first_lines.len() == key_limit {
+            return Err(format!("a file can have at most {} keys. Split it.", thousands(key_limit as u64)));
         }
-        if !known.insert(short(&record)) {
-            return Err(wrong(&format!("the key {} is in the file a second time", record.key)));
+        let line = u32::try_from(record.line.unwrap_or_default().0).unwrap_or(u32::MAX);
+        if let Some(first) = first_lines.insert(fingerprint(&record.key), line) {
+            return Err(format!("duplicate of the key on line {first}. Remove one of them."));
         }
-        let record = Record { line: Some(Wide(line)), ..record };
-        let part = writer.record(&record).map_err(|error| at_file(error.to_string()))?;
-        if let Some(part) = part
-            && parts.blocking_send(part).is_err()
-        {
-            // Whoever keeps them failed, and says why.
-            return Ok(Taken::default());
+        match writer.record(&record).map_err(|error| error.to_string())? {
+            // The receiver closes only after a storage error, which the caller reports instead.
+            Some(part) => parts.blocking_send(part).map_err(|error| error.to_string()),
+            None => Ok(()),
         }
-    }
+    });
+    let parsed = Some(report.map_err(|error| at_file(error.to_string()))?);
     if let Some(part) = writer.rest() {
         let _ = parts.blocking_send(part);
     }
     if writer.keys() == 0 {
         return Err(at_file("There are no keys in this file".into()));
     }
-    Ok(Taken { bytes: writer.bytes(), keys: writer.keys(), prefix: writer.prefix() })
+    Ok(Taken { bytes: writer.bytes(), keys: writer.keys(), prefix: writer.prefix(), parsed })
 }
 
-/// Tells a key from others: two of a file that share it by chance are out of the question.
-fn short(record: &Record) -> [u8; 16] {
-    let mut short = [0; 16];
-    short.copy_from_slice(&Sha256::digest(record.key.as_bytes())[..16]);
+/// Identifies a key in little memory. At 96 bits, a collision within one file is negligible.
+fn fingerprint(key: &Key) -> [u8; 12] {
+    let mut short = [0; 12];
+    short.copy_from_slice(&Sha256::digest(key.as_bytes())[..12]);
     short
 }
 
@@ -325,11 +317,8 @@ mod tests {
 
     /// How many keys are taken of a file where there is room for two.
     fn taken(file: &str) -> Result<u64, Problem> {
-        let (body, from_body) = mpsc::channel(1);
-        body.try_send(Ok(file.as_bytes().to_vec())).expect("room for it");
-        drop(body);
         let (to_store, _parts) = mpsc::channel(1);
-        take_apart(Incoming::new(from_body), None, 2, &to_store).map(|taken| taken.keys)
+        parse_upload(file.as_bytes(), "", ImportOptions::default(), 2, &to_store).map(|taken| taken.keys)
     }
 
     #[test]
@@ -337,7 +326,7 @@ mod tests {
         let record = |key: &str| format!("{{\"key\":\"{key}\",\"value\":\"x\"}}");
         assert_eq!(taken(&["a", "b"].map(record).join("\n")), Ok(2));
         let refused = |file: String| taken(&file).expect_err("too many").message_for("file").map(str::to_owned);
-        let why = "a file has at most 2 keys, and here another one begins; bring it in parts";
+        let why = "a file can have at most 2 keys. Split it.";
         assert_eq!(refused(["a", "b", "c"].map(record).join("\n")), Some(format!("Line 3: {why}")));
         let document = format!("[{}]", ["a", "b", "c"].map(record).join(","));
         assert_eq!(refused(document), Some(format!("Line 1: record 3: {why}")));

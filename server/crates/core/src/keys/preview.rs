@@ -50,6 +50,7 @@ impl Console {
         let until = Instant::now() + SLICE;
         let mut place = query.from.unwrap_or_default();
         let mut preview = Preview::new(query.names, kept.file.keys);
+        preview.told.parsed = kept.file.parsed;
         while place.part < kept.parts {
             let records = self.records(id, place.part).await?;
             let next = FilePlace {

@@ -65,7 +65,8 @@ impl Console {
         };
         let (mut object, mut detail) = (plan.cluster_name.clone(), id.to_string());
         for (number, place) in places.iter().enumerate() {
-            let told = self.key_object(&place.cluster, &place.prefix).await?;
+            let prefix = if action == "key.import" { audited_folder(&place.prefix) } else { place.prefix.clone() };
+            let told = self.key_object(&place.cluster, &prefix).await?;
             match number {
                 0 => object = told,
                 _ => detail = format!("{detail}, from {told}"),
@@ -146,17 +147,42 @@ impl Console {
         })?;
         for number in 0..kept.parts {
             let records = self.records(file, number).await?;
-            if let Some(record) =
-                records.into_iter().find(|record| !may(actor, Action::WriteKeys, cluster, record.key.as_bytes()))
-            {
-                // The refusal says what the rules allow, and has its row; it never says what the key is called.
-                self.permit::<act::WriteKeys>(actor, Scope::Keys(cluster.clone(), record.key.0)).await?;
+            if records.iter().any(|record| !may(actor, Action::WriteKeys, cluster, record.key.as_bytes())) {
+                // The audit record does not name the key: in a misread file, a key can be a secret.
+                let why = format!("File {file} has keys that your key rules do not allow you to write");
+                self.record_denial(actor, "key.import", &self.cluster_object(cluster).await?, &why).await;
+                return Err(Problem::new(ProblemKind::Forbidden, why).into());
             }
         }
         Ok(())
     }
 }
 
+/// The part of an import's common key prefix that the audit log may keep: the leading folders of an absolute path, as far
+/// as they are plain names. The rest comes from the file and, if the file was misread, can be a secret.
+fn audited_folder(prefix: &Key) -> Key {
+    let plain = prefix.0.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(byte)).count();
+    let last_slash = prefix.0[..plain].iter().rposition(|byte| *byte == b'/').filter(|_| prefix.0.starts_with(b"/"));
+    last_slash.map(|last| Key(prefix.0[..=last].to_vec())).unwrap_or_default()
+}
+
 fn read<T: DeserializeOwned>(params: &Value) -> Option<T> {
     serde_json::from_value(params.clone()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_plain_folders_of_an_import_are_audited() {
+        for (prefix, audited) in [
+            ("/app/db/host", "/app/db/"),
+            ("/app/url=postgres://app:hunter2@db/x", "/app/"),
+            ("DB_PASSWORD=hunter2", ""),
+            ("hunter/2", ""),
+        ] {
+            assert_eq!(audited_folder(&Key::raw(prefix)), Key::raw(audited));
+        }
+    }
 }

@@ -5,7 +5,6 @@ use quorate_core::{
     Actor, Console, Via, act,
     clock::SystemClock,
     config::Config,
-    keys::FileFormat,
     permit::{Act, Permit},
 };
 use quorate_domain::{ClusterId, Rights, Role, Scope, UserId, keys::KeyRule};
@@ -15,7 +14,7 @@ use quorate_testkit::{
     etcd::{CALL, EtcdCluster, PATIENCE},
     until::until,
 };
-use std::{io::Cursor, sync::Arc};
+use std::sync::Arc;
 use tempfile::TempDir;
 
 pub struct Stage {
@@ -94,8 +93,12 @@ impl Stage {
 }
 
 /// What a file holds.
-pub fn records(file: &[u8], format: FileFormat) -> Vec<Record> {
-    read(Cursor::new(file), format, 1 << 24)
-        .map(|record| record.map_err(|error| error.to_string()).expect("read"))
-        .collect()
+pub fn records(file: &[u8]) -> Vec<Record> {
+    let mut records = Vec::new();
+    let collect = |record| {
+        records.push(record);
+        Ok(())
+    };
+    read(file, "", Default::default(), collect).expect("a valid file");
+    records
 }

@@ -46,13 +46,13 @@ async fn an_export_has_every_byte_of_one_revision_and_no_masked_value() {
     }
     for format in [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl] {
         let (file, keys, left_out) = exported(&stage, "", format, false).await;
-        let read = records(&file, format);
+        let read = records(&file);
         assert_eq!((read.len() as u64, keys, left_out), (302, 302, 1), "{}", format.as_str());
         assert!(read.iter().any(|record| record.key.as_bytes() == odd[0].0 && record.value == odd[0].1));
         assert!(!read.iter().any(|record| record.key == Key::raw("/registry/secrets/x")));
     }
     let (file, _, left_out) = exported(&stage, "/registry/", FileFormat::Ndjson, true).await;
-    assert_eq!((records(&file, FileFormat::Ndjson).len(), left_out), (1, 0));
+    assert_eq!((records(&file).len(), left_out), (1, 0));
     let trail = stage.audit("key.export").await;
     assert!(trail.iter().any(|row| row.contains("with masked values")), "{trail:?}");
     let counts: Vec<_> = trail.iter().filter_map(|row| Some(row.split_once(" at revision ")?.0)).collect();
@@ -67,7 +67,7 @@ async fn a_file_is_kept_looked_through_and_one_with_a_broken_line_is_not() {
     let all = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let keep = async |text: &str| {
         let body = futures::stream::iter(text.as_bytes().chunks(7).map(Ok::<_, std::io::Error>));
-        stage.console.keep_key_file(&all, "keys.ndjson", None, body).await
+        stage.console.keep_key_file(&all, "keys.ndjson", Default::default(), body).await
     };
     let line = |key: &str, value: &str| format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n");
     let good = [line("/new", "1"), line("/same", "same"), line("/there", "2"), line("", "x")].concat();
@@ -91,7 +91,7 @@ async fn a_file_is_kept_looked_through_and_one_with_a_broken_line_is_not() {
     let said = refused.message_for("file").unwrap_or_default();
     assert!(said.starts_with("Line 17: ") && !said.contains("secret"), "{said}");
     let twice = Problem::from(keep(&[line("/a", "1"), line("/a", "2")].concat()).await.expect_err("refused"));
-    assert!(twice.message_for("file").is_some_and(|said| said.starts_with("Line 2: the key /a ")));
+    assert!(twice.message_for("file").is_some_and(|said| said.starts_with("Line 2: duplicate of the key on line 1")));
     assert!(keep("").await.is_err());
     assert_eq!(stage.console.key_files(&all).await.expect("files"), [file], "nothing of a refused file stays");
 }
@@ -106,7 +106,7 @@ async fn a_large_file_is_looked_through_a_part_at_a_time_and_its_keys_are_named_
     let value = "x".repeat(20 << 10);
     let record = |n: u64| format!("{}{{\"key\":\"/{n:03}\",\"value\":\"{value}\"}}", if n == 0 { "[" } else { "," });
     let body = futures::stream::iter((0..KEYS).map(record).chain(["]".to_owned()]).map(Ok::<_, std::io::Error>));
-    let file = stage.console.keep_key_file(&all, "f.json", None, body).await.expect("kept");
+    let file = stage.console.keep_key_file(&all, "f.json", Default::default(), body).await.expect("kept");
     let ask =
         async |query: PreviewQuery| stage.console.preview_import(&all, &file.id, &query).await.expect("a preview");
     let (mut query, mut answers, mut sums) = (whole(ImportMode::Skip), 0, (0, 0, 0));
@@ -141,7 +141,7 @@ async fn what_is_wrong_is_told_with_the_line_of_the_file_that_was_brought() {
     let all = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let keep = async |text: String| {
         let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-        stage.console.keep_key_file(&all, "f", None, body).await.expect("kept")
+        stage.console.keep_key_file(&all, "f", Default::default(), body).await.expect("kept")
     };
     let problems = async |file: &KeyFile| {
         let told = stage.console.preview_import(&all, &file.id, &whole(ImportMode::Skip)).await.expect("a preview");
@@ -166,13 +166,13 @@ async fn a_kept_file_is_taken_away_without_what_is_masked_and_dropped() {
     let text = "[{\"key\":\"/registry/secrets/x\",\"value\":\"s\"},{\"key\":\"/app/a\",\"value\":\"y\"},\
                 {\"key\":\"/other/b\",\"value\":\"z\"}]";
     let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-    let file = stage.console.keep_key_file(&all, "f.json", None, body).await.expect("kept");
+    let file = stage.console.keep_key_file(&all, "f.json", Default::default(), body).await.expect("kept");
     let taken = async |actor: &Actor, reveal| {
         let permit = stage.permit::<act::ReadValues>(actor, stage.cluster()).await;
         let download = stage.console.download_key_file(&permit, &file.id, reveal).await.expect("a file");
         let (keys, left_out) = (download.keys.0, download.left_out.0);
         let parts: Vec<Vec<u8>> = download.parts.map(|part| part.expect("whole")).collect().await;
-        let names: Vec<String> = records(&parts.concat(), FileFormat::Ndjson)
+        let names: Vec<String> = records(&parts.concat())
             .into_iter()
             .inspect(|record| assert_eq!(record.line, None, "lines are of the file that was brought"))
             .map(|record| record.key.to_string())
@@ -207,7 +207,7 @@ async fn uploaded_files_make_room_for_others_and_what_never_fits_is_refused() {
     let keep = async |length: usize| {
         let text = format!("{{\"key\":\"/a\",\"value\":\"{}\"}}", "x".repeat(length));
         let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-        stage.console.keep_key_file(&all, "f", None, body).await
+        stage.console.keep_key_file(&all, "f", Default::default(), body).await
     };
     let first = keep(30).await.expect("kept");
     assert_eq!(stage.console.key_files(&all).await.expect("files"), [first]);
@@ -229,7 +229,7 @@ async fn a_preview_says_nothing_of_keys_that_its_reader_may_not_write() {
     let all = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let text = "{\"key\":\"/other/secret-name\",\"value\":\"y\"}\n{\"key\":\"/app/a\",\"value\":\"y\"}\n";
     let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-    let file = stage.console.keep_key_file(&all, "f", Some(FileFormat::Ndjson), body).await.expect("kept");
+    let file = stage.console.keep_key_file(&all, "f", Default::default(), body).await.expect("kept");
     let rule = KeyRule { cluster: None, prefix: Key::raw("/app/"), read: true, write: true, delete: false };
     let anna = Stage::somebody(Role::Operator, vec![rule]);
     let mine = stage.permit::<act::WriteKeys>(&anna, stage.cluster()).await;

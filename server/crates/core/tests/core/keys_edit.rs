@@ -12,7 +12,7 @@ use quorate_domain::{
     LeaseId, Problem, ProblemKind, Rights, Role, Scope,
     keys::{
         EditOutcome, Encoding, Form, GrantLease, Key, KeyRule, KeySettings, LeaseChoice, MoveKey, PutKey, Syntax,
-        VALUE_MAX, ValueQuery,
+        ValueQuery,
     },
     wide::Wide,
 };
@@ -119,7 +119,7 @@ async fn awkward_values_and_keys_are_written_as_they_are_and_too_large_ones_refu
     assert_eq!(stage.value("/large").await.map(|v| v.len()), Some(large.len()), "all of it came back");
     stage.write("/empty", "").await;
     assert_eq!(stage.value("/empty").await, Some(Vec::new()));
-    let too_large = problem(stage.put(&put("/a", 0, &"x".repeat(VALUE_MAX + 1))).await);
+    let too_large = problem(stage.put(&put("/a", 0, &"x".repeat(1_600_000))).await);
     assert!(too_large.message_for("value").is_some_and(|m| m.contains("--max-request-bytes")), "{too_large:?}");
     let bytes = PutKey { encoding: Encoding::Base64, ..put("/b", 0, "AP8K") };
     stage.put(&bytes).await.expect("bytes");

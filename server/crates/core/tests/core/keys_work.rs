@@ -135,7 +135,7 @@ async fn an_import_stops_between_two_batches_and_its_undo_takes_back_what_it_wro
     let write = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let lines: String = (0..KEYS).map(|n| format!("{{\"key\":\"/in/{n:05}\",\"value\":\"new\"}}\n")).collect();
     let body = futures::stream::iter([Ok::<_, std::io::Error>(lines)]);
-    let file = stage.console.keep_key_file(&write, "f", None, body).await.expect("kept");
+    let file = stage.console.keep_key_file(&write, "f", Default::default(), body).await.expect("kept");
     let params = json!({"cluster": stage.id(), "file": file.id, "mode": "overwrite"});
     let plan = plan(&stage, &Actor::cli(), "import_keys", params).await.expect("a plan");
     let id = start(&stage, &plan).await;
@@ -243,8 +243,11 @@ async fn whoever_may_not_do_it_with_every_key_gets_no_plan() {
     let all = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let text = "{\"key\":\"/other/hidden\",\"value\":\"y\"}\n";
     let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-    let file = stage.console.keep_key_file(&all, "f", None, body).await.expect("kept");
+    let file = stage.console.keep_key_file(&all, "f", Default::default(), body).await.expect("kept");
     assert!(refused("import_keys", json!({"cluster": id, "file": file.id, "mode": "skip"})).await);
+    let audit = stage.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await;
+    let audit = format!("{:?}", stage.console.audit_page(&audit, None, 200).await.expect("the audit log").events);
+    assert!(audit.contains("key.import") && !audit.contains("/other/hidden"), "{audit}");
     assert!(plan(&stage, &anna, "copy_keys", copy("/app/copy/")).await.is_ok());
     assert!(plan(&stage, &anna, "delete_keys", json!({"cluster": id, "prefix": "/app/"})).await.is_ok());
 }
@@ -258,7 +261,7 @@ async fn the_trail_says_which_keys_many_were_and_whoever_may_not_see_them_reads_
     let id = stage.id();
     let write = stage.permit::<act::WriteKeys>(&Actor::cli(), stage.cluster()).await;
     let body = futures::stream::iter([Ok::<_, std::io::Error>("{\"key\":\"/pay/new\",\"value\":\"y\"}\n")]);
-    let file = stage.console.keep_key_file(&write, "f", None, body).await.expect("kept");
+    let file = stage.console.keep_key_file(&write, "f", Default::default(), body).await.expect("kept");
     let works = [
         ("copy_keys", json!({"cluster": id, "from": id, "prefix": "/pay/", "to_prefix": "/old/pay/", "mode": "skip"})),
         ("import_keys", json!({"cluster": id, "file": file.id, "mode": "skip"})),
@@ -278,7 +281,7 @@ async fn the_trail_says_which_keys_many_were_and_whoever_may_not_see_them_reads_
     };
     let expected = [
         ("key.copy", "orders /old/pay/", format!("{}, from orders /pay/", ids[0])),
-        ("key.import", "orders /pay/new", ids[1].to_string()),
+        ("key.import", "orders /pay/", ids[1].to_string()),
         ("key.delete_prefix", "orders /pay/", ids[2].to_string()),
     ];
     let all = rows(&Actor::cli()).await;

@@ -46,7 +46,7 @@ async fn a_million_keys_come_back_from_the_largest_format() {
     let query = ExportQuery { prefix: Key::default(), exact: false, revision: None, format, reveal: false };
     let export = stage.console.export_keys(&read, &query).await.expect("an export");
     assert_eq!(export.keys, Wide(KEYS as u64));
-    let file = stage.console.keep_key_file(&write, "all", None, export.parts).await.expect("kept");
+    let file = stage.console.keep_key_file(&write, "all", Default::default(), export.parts).await.expect("kept");
     assert_eq!(file.keys, Wide(KEYS as u64));
     let mut query = PreviewQuery { mode: ImportMode::Overwrite, ..PreviewQuery::default() };
     let (mut looked, mut same, mut answers) = (0, 0, 0);

@@ -1,7 +1,7 @@
 //! Many keys at once: files of keys, imports, copies, deletions of a prefix, comparisons. Invariant: what an operation is to do
 //! is pinned to a revision that was reviewed; no type here holds a value.
 
-use super::{Key, KeyMeta};
+use super::{Key, KeyMeta, ParseReport};
 use crate::{
     ids::{ClusterId, KeyFileId},
     time::Timestamp,
@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 /// The largest file of keys that is taken: a million keys of 40 bytes with values of 100 come to 262 MiB as etcdctl writes them.
 pub const FILE_MAX: u64 = 512 << 20;
 
-/// The largest one in YAML, which is read whole.
-pub const YAML_MAX: u64 = 64 << 20;
+/// The limit for input that is parsed in memory: one record, or a whole YAML, JSON map, `.env` or properties file.
+pub const DOCUMENT_MAX: u64 = 64 << 20;
 
 /// The most keys that a file has. While one is read, each of its keys is remembered in 16 bytes, so that none is in it twice: with so many
 /// that comes to some 300 MB.
@@ -134,6 +134,9 @@ pub struct KeyFile {
     pub why: String,
     /// It is dropped then.
     pub until: Timestamp,
+    /// How the upload was parsed. Absent for files that the console wrote and for uploads to release 0.1.0.
+    #[serde(default)]
+    pub parsed: Option<ParseReport>,
 }
 
 /// What an import would do with a key.
@@ -228,6 +231,9 @@ pub struct ImportPreview {
     pub unnamed: Option<FilePlace>,
     /// `from` of the next question; none when the file was looked at to its end.
     pub next: Option<FilePlace>,
+    /// How the upload was parsed: its format and any warnings.
+    #[serde(default)]
+    pub parsed: Option<ParseReport>,
 }
 
 /// The value of a key of a comparison, on both sides.

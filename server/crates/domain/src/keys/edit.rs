@@ -9,8 +9,9 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// etcd's default `--max-request-bytes` is 1.5 MiB; some of it is the request around the value.
-pub const VALUE_MAX: usize = 1_572_864 - 4096;
+/// The largest value that fits into etcd's default `--max-request-bytes` of 1.5 MiB. A cluster can have a higher limit,
+/// so a larger value causes only a warning.
+pub const DEFAULT_VALUE_MAX: usize = 1_572_864 - 4096;
 
 /// How the bytes of a new value are given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]

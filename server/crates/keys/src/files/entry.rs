@@ -1,14 +1,10 @@
 //! One record as it stands in a file. Invariant: text where it comes back as it is, base64 where it would not.
 
-use super::Record;
+use super::{ImportError, Record};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_domain::{ids::LeaseId, keys::Key, wide::Wide};
+use quorate_domain::{ids::LeaseId, wide::Wide};
 use serde::{Deserialize, Serialize};
-use std::{borrow::Cow, str::FromStr};
-
-/// What a record has to look like.
-pub(super) const SHAPE: &str = "a record has “key” and “value” (or “value_base64”), and may have “lease”, \
-    “create_revision”, “mod_revision” and “version”; all of them are strings";
+use std::borrow::Cow;
 
 /// A record of the console's own formats.
 #[derive(Serialize, Deserialize)]
@@ -48,50 +44,41 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The record, or what is wrong with it.
-    pub(super) fn record(self) -> Result<Record, String> {
-        let key = Key::from_str(&self.key).map_err(|bad| format!("the key is not written as keys are: {bad}"))?;
-        let value = match (self.value, self.value_base64) {
-            (Some(value), None) => value.into_owned().into_bytes(),
-            (None, Some(coded)) => STANDARD.decode(coded.as_bytes()).map_err(|_| no_base64("value"))?,
-            (None, None) => return Err("the record has neither “value” nor “value_base64”".into()),
-            (Some(_), Some(_)) => return Err("the record has both “value” and “value_base64”; leave one out".into()),
-        };
-        let number = |text: Option<Cow<'_, str>>, name: &str| match text {
-            None => Ok(None),
-            Some(text) => text.parse().map(|number| Some(Wide(number))).map_err(|_| format!("“{name}” is no number")),
-        };
-        Ok(Record {
-            key,
-            value,
-            lease: self.lease.map(|lease| lease.parse()).transpose().map_err(|_| no_lease())?.and_then(no_zero),
-            create_revision: number(self.create_revision, "create_revision")?,
-            mod_revision: number(self.mod_revision, "mod_revision")?,
-            version: number(self.version, "version")?,
-            line: number(self.line, "line")?,
+    fn record(self) -> Option<Record> {
+        let number = |text: Option<Cow<'_, str>>| text.map(|text| text.parse().map(Wide)).transpose().ok();
+        Some(Record {
+            key: self.key.parse().ok()?,
+            value: match self.value {
+                Some(value) => value.into_owned().into_bytes(),
+                None => STANDARD.decode(self.value_base64?.as_bytes()).ok()?,
+            },
+            lease: self.lease.map(|lease| u64::from_str_radix(&lease, 16).map(LeaseId)).transpose().ok()?,
+            create_revision: number(self.create_revision)?,
+            mod_revision: number(self.mod_revision)?,
+            version: number(self.version)?,
+            line: number(self.line)?,
         })
     }
 }
 
-/// A record as etcdctl writes it: protobuf's JSON, where zeroes and empty values are left out.
-#[derive(Serialize, Deserialize)]
-pub(super) struct EtcdctlKv {
-    key: String,
-    #[serde(default)]
-    create_revision: u64,
-    #[serde(default)]
-    mod_revision: u64,
-    #[serde(default)]
-    version: u64,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    value: String,
-    #[serde(default, skip_serializing_if = "is_zero")]
-    lease: i64,
+/// Parses line `number` of a file that the console stored. Unlike an upload, it has exactly one valid form.
+pub(crate) fn stored_record(line: &str, number: u64) -> Result<Record, ImportError> {
+    let entry = serde_json::from_str::<Entry<'_>>(line).ok();
+    entry.and_then(Entry::record).ok_or_else(|| ImportError::at(number, "the stored record is corrupt."))
 }
 
-/// What a record of etcdctl has to look like.
-pub(super) const ETCDCTL_SHAPE: &str =
-    "a record of etcdctl has “key” and “value” in base64, and revisions, version and lease as numbers";
+/// A record as etcdctl writes it: protobuf's JSON, where zeroes and empty values are left out.
+#[derive(Serialize)]
+pub(super) struct EtcdctlKv {
+    key: String,
+    create_revision: u64,
+    mod_revision: u64,
+    version: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    value: String,
+    #[serde(skip_serializing_if = "is_zero")]
+    lease: i64,
+}
 
 impl EtcdctlKv {
     /// Of a record; what is not known of it is 0.
@@ -106,35 +93,8 @@ impl EtcdctlKv {
             lease: record.lease.unwrap_or_default().0.cast_signed(),
         }
     }
-
-    /// The record, or what is wrong with it.
-    pub(super) fn record(self) -> Result<Record, String> {
-        let known = |number: u64| (number > 0).then_some(Wide(number));
-        Ok(Record {
-            key: Key(STANDARD.decode(self.key).map_err(|_| no_base64("key"))?),
-            value: STANDARD.decode(self.value).map_err(|_| no_base64("value"))?,
-            lease: no_zero(LeaseId(self.lease.cast_unsigned())),
-            create_revision: known(self.create_revision),
-            mod_revision: known(self.mod_revision),
-            version: known(self.version),
-            line: None,
-        })
-    }
 }
 
 fn is_zero(number: &i64) -> bool {
     *number == 0
-}
-
-/// In etcd 0 means no lease.
-fn no_zero(lease: LeaseId) -> Option<LeaseId> {
-    (lease.0 != 0).then_some(lease)
-}
-
-fn no_base64(what: &str) -> String {
-    format!("the {what} is no base64 (of the standard alphabet, with padding)")
-}
-
-fn no_lease() -> String {
-    "the lease is no id as etcdctl prints it, in hex".into()
 }

@@ -1,243 +1,138 @@
-//! Files of keys, read record by record. Invariants: a record (of YAML, a file) is never longer in memory than the caller says;
-//! every error has the line it is about; a broken line does not hide those after it.
+//! Reads an import file: chooses the parser, then decodes, bounds and inspects the records that the parser finds.
 
 use super::{
-    FileFormat, ImportError, Record,
-    entry::{ETCDCTL_SHAPE, Entry, EtcdctlKv, SHAPE},
-    list::{Element, Elements},
+    ImportError, Record, assignments, at_record, detect, fields::Dialect, input, json, plain, table, tree, yaml,
 };
-use crate::forms::{json_reason, yaml, yaml_reason};
-use quorate_domain::keys::Key;
-use serde::de::DeserializeOwned;
-use std::{
-    io::{BufRead, Read as _},
-    vec,
+use crate::{bulk, forms::plain_text};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use encoding_rs::WINDOWS_1252;
+use quorate_domain::{
+    keys::{FILE_MAX, ImportDecoding, ImportFormat, ImportOptions, Key, ParseReport, ParseWarning, ParseWarningKind},
+    wide::Wide,
 };
+use std::{borrow::Cow, io::Read};
 
-/// The records of a file, in its order. After the error of a line come the records after it, where the format is one of
-/// lines; other formats end with what makes them unreadable.
-pub struct Records<R> {
-    source: Source<R>,
-    line: u64,
-    given: u64,
+/// Passes each record of a file to `emit`, in file order. `name` is the file name, which helps to detect the format.
+///
+/// # Errors
+/// The first error in the file, or the first message that `emit` returns. Earlier records have been emitted by then.
+pub fn read(
+    upload: impl Read,
+    name: &str,
+    options: ImportOptions,
+    mut emit: impl FnMut(Record) -> Result<(), String>,
+) -> Result<ParseReport, ImportError> {
+    let (head, text) = input::open(upload)?;
+    let report = detect::choose(&head, name, options)?;
+    let format = report.format;
+    let mut sink =
+        Sink { emit: &mut emit, report, records: 0, bytes_left: FILE_MAX, all_empty: true, all_base64: true };
+    match format {
+        ImportFormat::Ndjson | ImportFormat::Json => json::records(text, Dialect::Quorate, false, &mut sink),
+        ImportFormat::Consul => json::records(text, Dialect::Consul, false, &mut sink),
+        ImportFormat::Etcdctl => json::records(text, Dialect::Etcd, detect::is_range_response(&head), &mut sink),
+        ImportFormat::JsonMap => tree::json_map(input::utf8(&input::document(text)?, 1)?, &mut sink),
+        ImportFormat::Yaml => yaml::read(input::utf8(&input::document(text)?, 1)?, &mut sink),
+        ImportFormat::EtcdctlSimple => plain::read(text, &mut sink),
+        ImportFormat::Csv | ImportFormat::Tsv => table::read(text, &head, &mut sink),
+        ImportFormat::Env => assignments::env(&sink.text(&input::document(text)?), &mut sink),
+        ImportFormat::Properties => assignments::properties(&sink.text(&input::document(text)?), &mut sink),
+    }?;
+    Ok(sink.finish())
 }
 
-impl<R> Records<R> {
-    /// The line where the last record began, from 1.
-    pub fn line(&self) -> u64 {
-        self.line
-    }
-
-    /// What is wrong with a record of a document. Several can stand on one line, or one on several: its number tells which it is.
-    fn wrong(&self, line: u64, why: &str) -> ImportError {
-        ImportError { line, message: at_record(self.given, line, why) }
-    }
+/// Receives the records and warnings of a parser.
+pub(super) struct Sink<'a> {
+    emit: &'a mut dyn FnMut(Record) -> Result<(), String>,
+    pub report: ParseReport,
+    records: u64,
+    /// The remaining budget for keys and values.
+    pub bytes_left: u64,
+    all_empty: bool,
+    all_base64: bool,
 }
 
-/// `why`, with the record's number where its line does not tell which record it is.
-pub fn at_record(number: u64, line: u64, why: &str) -> String {
-    if number == line { why.to_owned() } else { format!("record {number}: {why}") }
-}
-
-enum Source<R> {
-    Lines { input: R, line: u64, most: usize, simple: bool },
-    List { elements: Elements<R>, etcdctl: bool },
-    Entries(vec::IntoIter<(u64, Entry<'static>)>),
-    Broken(ImportError),
-    Ended,
-}
-
-/// Reads a file. `most` bounds the bytes of one record or line, and for `Yaml` those of the whole file.
-pub fn read<R: BufRead>(input: R, format: FileFormat, most: usize) -> Records<R> {
-    let source = match format {
-        FileFormat::Ndjson | FileFormat::EtcdctlSimple => {
-            Ok(Source::Lines { input, line: 0, most, simple: format == FileFormat::EtcdctlSimple })
-        }
-        FileFormat::Json => Ok(Source::List { elements: Elements::new(input, most, None), etcdctl: false }),
-        FileFormat::Etcdctl => Ok(Source::List { elements: Elements::new(input, most, Some("kvs")), etcdctl: true }),
-        FileFormat::Yaml => document(input, most).and_then(|text| entries(&text)),
-    };
-    Records { source: source.unwrap_or_else(Source::Broken), line: 0, given: 0 }
-}
-
-impl<R: BufRead> Iterator for Records<R> {
-    type Item = Result<Record, ImportError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.given += 1;
-        match &mut self.source {
-            Source::Lines { input, line, most, simple } => {
-                let next = if *simple { two_lines(input, line, *most) } else { one_line(input, line, *most) };
-                // The value of a key stands on the line after it.
-                self.line = *line - u64::from(*simple).min(*line);
-                match next {
-                    Next::Record(record) => Some(record),
-                    Next::End => None,
-                    Next::Broken(error) => {
-                        self.source = Source::Ended;
-                        Some(Err(error))
-                    }
-                }
+impl Sink<'_> {
+    /// Adds a record that begins on `line`.
+    pub fn push(&mut self, line: u64, mut record: Record) -> Result<(), ImportError> {
+        if let Some(decoding) = self.report.decode {
+            let invalid = |part| self.invalid(line, &format!("the {part} cannot be decoded as {}.", decoding.as_str()));
+            if decoding != ImportDecoding::Base64Values {
+                record.key.0 = decode(decoding, &record.key.0).ok_or_else(|| invalid("key"))?;
             }
-            Source::List { elements, etcdctl } => match elements.next() {
-                Ok(element) => {
-                    let Element { text, line, column } = element?;
-                    self.line = line;
-                    let read = if *etcdctl { etcdctl_record } else { json_record };
-                    Some(read(&text, (line, column)).map_err(|error| self.wrong(error.line, &error.message)))
-                }
-                Err(error) => {
-                    self.source = Source::Ended;
-                    Some(Err(error))
-                }
-            },
-            Source::Entries(entries) => {
-                let (line, entry) = entries.next()?;
-                self.line = line;
-                Some(entry.record().map_err(|why| self.wrong(line, &why)))
-            }
-            Source::Broken(_) => match std::mem::replace(&mut self.source, Source::Ended) {
-                Source::Broken(error) => Some(Err(error)),
-                _ => None,
-            },
-            Source::Ended => None,
+            record.value = decode(decoding, &record.value).ok_or_else(|| invalid("value"))?;
+        }
+        let size = (record.key.0.len() + record.value.len()) as u64;
+        self.bytes_left = self.bytes_left.checked_sub(size).ok_or_else(|| too_expanded(line))?;
+        self.all_empty &= record.value.is_empty();
+        self.all_base64 = self.all_base64 && is_base64_text(&record.key.0) && STANDARD.decode(&record.value).is_ok();
+        if let Some(reason) = bulk::oversized(&record) {
+            self.warn(ParseWarningKind::LargeValue, Some(line), &format!("{reason}. {}.", bulk::OVERSIZED_ADVICE));
+        }
+        record.line = Some(Wide(line));
+        (self.emit)(record).map_err(|reason| self.invalid(line, &reason))?;
+        self.records += 1;
+        Ok(())
+    }
+
+    /// Adds a record without revisions or a lease.
+    pub fn pair(&mut self, line: u64, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Result<(), ImportError> {
+        self.push(line, Record { key: Key(key.into()), value: value.into(), ..Record::default() })
+    }
+
+    /// An error in the next record. Minified JSON has all records on one line, so the message also counts them.
+    pub fn invalid(&self, line: u64, reason: &str) -> ImportError {
+        let minified = line == 1 && self.records > 0;
+        ImportError::at(line, if minified { at_record(self.records + 1, line, reason) } else { reason.to_owned() })
+    }
+
+    /// Adds a warning, unless there already is one of its kind.
+    pub fn warn(&mut self, kind: ParseWarningKind, line: Option<u64>, message: &str) {
+        if self.report.warnings.iter().all(|warning| warning.kind != kind) {
+            let message = ImportError { line, message: message.to_owned() }.to_string();
+            self.report.warnings.push(ParseWarning { kind, message });
         }
     }
-}
 
-/// What comes next in a file of lines.
-enum Next {
-    /// A record, or a broken one after which others follow.
-    Record(Result<Record, ImportError>),
-    /// Nothing can be read any more.
-    Broken(ImportError),
-    /// Nothing.
-    End,
-}
+    /// Decodes text in a format that Excel or Java may have saved in a legacy character set.
+    pub fn text<'t>(&mut self, bytes: &'t [u8]) -> Cow<'t, str> {
+        std::str::from_utf8(bytes).map(Cow::Borrowed).unwrap_or_else(|_| {
+            let message =
+                "The file is not UTF-8 and was read as Windows-1252. If characters are wrong, save it as UTF-8.";
+            self.warn(ParseWarningKind::Charset, None, message);
+            WINDOWS_1252.decode_without_bom_handling(bytes).0
+        })
+    }
 
-fn one_line(input: &mut impl BufRead, line: &mut u64, most: usize) -> Next {
-    loop {
-        let bytes = match next_line(input, line, most) {
-            Ok(Some(bytes)) => bytes,
-            Ok(None) => return Next::End,
-            Err(error) => return Next::Broken(error),
-        };
-        let bytes = if *line == 1 { bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes) } else { &bytes };
-        if bytes.trim_ascii().is_empty() {
-            continue;
+    fn finish(mut self) -> ParseReport {
+        if self.records > 0 && self.all_empty {
+            let message = "The file has no values, like the output of etcdctl get --keys-only. Overwriting existing \
+                           keys would erase their values.";
+            self.warn(ParseWarningKind::NoValues, None, message);
         }
-        return Next::Record(match std::str::from_utf8(bytes) {
-            Ok(text) => json_record(text, (*line, 0)),
-            Err(_) => Err(ImportError { line: *line, message: "the line is no UTF-8 text".into() }),
-        });
+        if self.records > 0 && self.all_base64 {
+            let message = "All keys and values look like base64. To decode them, set Decode to base64 (API: \
+                           decode=base64).";
+            self.warn(ParseWarningKind::Base64, None, message);
+        }
+        self.report
     }
 }
 
-fn two_lines(input: &mut impl BufRead, line: &mut u64, most: usize) -> Next {
-    let key = match next_line(input, line, most) {
-        Ok(Some(key)) => key,
-        Ok(None) => return Next::End,
-        Err(error) => return Next::Broken(error),
-    };
-    let at = *line;
-    match next_line(input, line, most) {
-        Ok(Some(value)) => Next::Record(Ok(Record { key: Key(key), value, ..Record::default() })),
-        Ok(None) => Next::Broken(ImportError {
-            line: at,
-            message: "the file ends after a key; the line with its value is missing".into(),
-        }),
-        Err(error) => Next::Broken(error),
+pub(super) fn too_expanded(line: u64) -> ImportError {
+    ImportError::at(line, "aliases or nesting expand the file beyond the size limit. Write the keys out as NDJSON.")
+}
+
+/// Whether `encoded` is the base64 form of readable text. Many short words are valid base64, but few decode to text.
+pub(super) fn is_base64_text(encoded: &[u8]) -> bool {
+    STANDARD.decode(encoded).is_ok_and(|bytes| plain_text(&bytes).is_some_and(|text| !text.is_empty()))
+}
+
+/// Removes an encoding. Whitespace is ignored, because `base64` wraps its output.
+pub(super) fn decode(decoding: ImportDecoding, encoded: &[u8]) -> Option<Vec<u8>> {
+    let compact: String = std::str::from_utf8(encoded).ok()?.split_ascii_whitespace().collect();
+    match decoding {
+        ImportDecoding::Base64 | ImportDecoding::Base64Values => STANDARD.decode(compact).ok(),
+        ImportDecoding::Hex => hex::decode(compact.replace("\\x", "")).ok(),
     }
-}
-
-/// The next line without its end, and its number.
-fn next_line(input: &mut impl BufRead, line: &mut u64, most: usize) -> Result<Option<Vec<u8>>, ImportError> {
-    let mut bytes = Vec::new();
-    let room = u64::try_from(most).unwrap_or(u64::MAX).saturating_add(1);
-    let read = input.take(room).read_until(b'\n', &mut bytes).map_err(|error| unreadable(*line + 1, &error))?;
-    if read == 0 {
-        return Ok(None);
-    }
-    *line += 1;
-    if bytes.last() == Some(&b'\n') {
-        bytes.pop();
-    } else if bytes.len() > most {
-        return Err(ImportError { line: *line, message: format!("the line is longer than {most} bytes") });
-    }
-    Ok(Some(bytes))
-}
-
-fn document(input: impl BufRead, most: usize) -> Result<String, ImportError> {
-    let mut bytes = Vec::new();
-    let room = u64::try_from(most).unwrap_or(u64::MAX).saturating_add(1);
-    input.take(room).read_to_end(&mut bytes).map_err(|error| unreadable(1, &error))?;
-    if bytes.len() > most {
-        let message =
-            format!("the file is larger than {most} bytes, which is the most for YAML; bring it as NDJSON or JSON");
-        return Err(ImportError { line: 1, message });
-    }
-    if bytes.starts_with(b"\xef\xbb\xbf") {
-        bytes.drain(..3);
-    }
-    String::from_utf8(bytes).map_err(|error| {
-        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        ImportError { line: 1 + line_breaks(before), message: "the line is no UTF-8 text".into() }
-    })
-}
-
-pub(super) fn unreadable(line: u64, error: &std::io::Error) -> ImportError {
-    ImportError { line, message: format!("the file could not be read on: {error}") }
-}
-
-fn line_breaks(bytes: &[u8]) -> u64 {
-    bytes.iter().map(|byte| u64::from(*byte == b'\n')).sum()
-}
-
-/// What stands at (line, column), which are the line from 1 and the signs before it there.
-fn json_record(text: &str, at: (u64, usize)) -> Result<Record, ImportError> {
-    json_as::<Entry<'static>>(text, at, SHAPE)?.record().map_err(|message| ImportError { line: at.0, message })
-}
-
-fn etcdctl_record(text: &str, at: (u64, usize)) -> Result<Record, ImportError> {
-    json_as::<EtcdctlKv>(text, at, ETCDCTL_SHAPE)?.record().map_err(|message| ImportError { line: at.0, message })
-}
-
-fn json_as<T: DeserializeOwned>(text: &str, at: (u64, usize), shape: &str) -> Result<T, ImportError> {
-    serde_json::from_str(text).map_err(|error| json_error(&error, at, shape))
-}
-
-/// What serde says of a wrong type repeats the value, so the shape is told instead.
-pub(super) fn json_error(error: &serde_json::Error, (first, before): (u64, usize), shape: &str) -> ImportError {
-    let lines = error.line().saturating_sub(1);
-    let column = error.column() + if lines == 0 { before } else { 0 };
-    let message = if error.is_data() { shape.to_owned() } else { format!("column {column}: {}", json_reason(error)) };
-    ImportError { line: first + lines as u64, message }
-}
-
-/// The records of a YAML document.
-fn entries<R>(text: &str) -> Result<Source<R>, ImportError> {
-    if text.trim().is_empty() {
-        return Ok(Source::Ended);
-    }
-    let at =
-        |error: &yaml_serde::Error| error.location().and_then(|place| u64::try_from(place.line()).ok()).unwrap_or(1);
-    yaml::parse(text, text.len()).map_err(|error| ImportError { line: at(&error), message: yaml_reason(&error) })?;
-    let entries: Vec<Entry<'static>> =
-        yaml_serde::from_str(text).map_err(|error| ImportError { line: at(&error), message: SHAPE.into() })?;
-    let lines = item_lines(text).chain(std::iter::repeat(1));
-    Ok(Source::Entries(lines.zip(entries).collect::<Vec<_>>().into_iter()))
-}
-
-/// The lines where the items of a list begin: those with a dash as far left as the first one; what belongs to an item
-/// stands further right.
-fn item_lines(text: &str) -> impl Iterator<Item = u64> {
-    let dash = |line: &str| {
-        let rest = line.trim_start_matches(' ');
-        (rest == "-" || rest.starts_with("- ")).then(|| line.len() - rest.len())
-    };
-    let first = text.lines().find_map(dash);
-    text.lines()
-        .zip(1..)
-        .filter_map(move |(line, number)| (dash(line) == first).then_some(number))
-        .filter(move |_| first.is_some())
 }

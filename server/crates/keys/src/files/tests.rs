@@ -1,8 +1,10 @@
+mod cases;
+mod formats;
+mod limits;
+
 use super::*;
 use proptest::prelude::*;
-use std::io::Cursor;
-
-const MOST: usize = 1 << 20;
+use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport, ParseWarningKind};
 
 fn written(records: &[Record], format: FileFormat) -> Result<Vec<u8>, ExportError> {
     let header = EtcdctlHeader { cluster_id: 1, member_id: 2, revision: 3, raft_term: 4 };
@@ -11,16 +13,54 @@ fn written(records: &[Record], format: FileFormat) -> Result<Vec<u8>, ExportErro
     writer.finish()
 }
 
-fn results(file: &[u8], format: FileFormat) -> Vec<Result<Record, ImportError>> {
-    read(Cursor::new(file), format, MOST).collect()
+fn parse(file: &[u8], name: &str, options: ImportOptions) -> Result<(Vec<Record>, ParseReport), String> {
+    let mut records = Vec::new();
+    let report = read(file, name, options, |record| {
+        records.push(record);
+        Ok(())
+    });
+    report.map(|report| (records, report)).map_err(|error| error.to_string())
 }
 
-fn problems(file: &str, format: FileFormat) -> Vec<String> {
-    results(file.as_bytes(), format)
-        .into_iter()
-        .filter_map(|result| result.err().map(|error| error.to_string()))
-        .collect()
+/// The records of a file in a detected format, without their line numbers.
+fn records_in(file: &[u8]) -> Vec<Record> {
+    let (records, _) = parse(file, "", ImportOptions::default()).expect("a valid file");
+    records.into_iter().map(|record| Record { line: None, ..record }).collect()
 }
+
+/// Asserts the format, the keys and values, and the kinds of warning.
+#[track_caller]
+fn assert_reads(
+    file: impl AsRef<[u8]>,
+    options: ImportOptions,
+    format: ImportFormat,
+    pairs: &[(&str, &str)],
+    warnings: &[ParseWarningKind],
+) {
+    let (records, report) = parse(file.as_ref(), "", options).expect("a valid file");
+    let text = |bytes| std::str::from_utf8(bytes).expect("text");
+    let found: Vec<_> = records.iter().map(|record| (text(&record.key.0), text(&record.value))).collect();
+    let kinds: Vec<_> = report.warnings.iter().map(|warning| warning.kind).collect();
+    assert_eq!((report.format, &found[..], &kinds[..]), (format, pairs, warnings));
+    assert_eq!(report.detected, options.format.is_none());
+}
+
+/// Asserts that a file is refused with a message that contains `expected` and does not quote the word "secret".
+#[track_caller]
+fn assert_refused(file: impl AsRef<[u8]>, expected: &str) {
+    let message = read(file.as_ref(), "", AUTO, |_| Ok(())).expect_err("a refusal").to_string();
+    assert!(message.contains(expected) && !message.contains("secret"), "{message}");
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+    io::Write::write_all(&mut encoder, bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+const AUTO: ImportOptions = ImportOptions { format: None, decode: None, literal_backslashes: false };
+const LITERAL: ImportOptions = ImportOptions { literal_backslashes: true, ..AUTO };
+const APP: &[(&str, &str)] = &[("/app/host", "db1"), ("/app/port", "5432")];
 
 fn record(key: &[u8], value: &[u8]) -> Record {
     Record { key: Key(key.to_vec()), value: value.to_vec(), ..Record::default() }
@@ -50,7 +90,6 @@ fn files_look_as_documented() {
 fn what_etcdctl_prints_can_be_read() {
     let printed = r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":5,"raft_term":2},
         "kvs":[{"key":"Zm9v","create_revision":2,"mod_revision":4,"version":3,"value":"YmFy","lease":7587862094713029}],"count":1}"#;
-    let read = results(printed.as_bytes(), FileFormat::Etcdctl);
     let expected = Record {
         lease: Some(LeaseId(7_587_862_094_713_029)),
         create_revision: Some(Wide(2)),
@@ -58,170 +97,82 @@ fn what_etcdctl_prints_can_be_read() {
         version: Some(Wide(3)),
         ..record(b"foo", b"bar")
     };
-    assert!(read == [Ok(expected)]);
-    let nothing = results(br#"{"header":{"revision":5}}"#, FileFormat::Etcdctl);
-    assert!(nothing.is_empty());
-    assert!(
-        results(b"foo\nbar\n/x\n\n", FileFormat::EtcdctlSimple) == [Ok(record(b"foo", b"bar")), Ok(record(b"/x", b""))]
-    );
+    assert!(records_in(printed.as_bytes()) == [expected]);
+    assert!(records_in(br#"{"header":{"revision":5}}"#).is_empty());
+    assert!(records_in(b"foo\nbar\nzoo\n\n") == [record(b"foo", b"bar"), record(b"zoo", b"")]);
 }
 
 #[test]
-fn a_broken_line_17_is_named_and_the_lines_after_it_are_read() {
+fn an_invalid_record_is_reported_by_line_without_its_content() {
     let lines: Vec<String> = (1..=20).map(|n| format!("{{\"key\":\"/{n}\",\"value\":\"secret\"}}")).collect();
-    for (broken, why) in [
-        ("{\"key\":\"/17\",\"value\":\"secret\"", "Line 17: column 29: it ends inside of an object"),
-        ("{\"key\":\"\\\\q\",\"value\":\"secret\"}", "Line 17: the key is not written as keys are: "),
-        ("{\"key\":\"/17\",\"value_base64\":\"!\"}", "Line 17: the value is no base64"),
-        ("{\"key\":\"/17\"}", "Line 17: the record has neither"),
-        ("{\"key\":17,\"value\":\"secret\"}", "Line 17: a record has “key”"),
-        ("secret", "Line 17: column 1: "),
+    for (broken, reason) in [
+        (r#"{"key":"/17","value":"secret""#, "invalid JSON at line 18"),
+        (r#"{"key":"/17" "value":"secret"}"#, "invalid JSON at column 14"),
+        (r#"{"key":"secret\\q","value":"secret"}"#, "the key has an invalid escape sequence"),
+        (r#"{"key":"/17","value_base64":"secret!"}"#, "the value is not valid base64"),
+        (r#"{"key":"/17","value":"secret","value":"b"}"#, "the record has the same field twice"),
+        (r#"{"key":"/17","value":"a","value_base64":"YQ=="}"#, "the record has both"),
+        (r#"{"key":"/17","value":"a","version":"secret"}"#, "\"version\" is not a number"),
+        (r#"{"key":"/17"}"#, "expected a record"),
+        (r#""secret""#, "expected a record"),
     ] {
         let mut lines = lines.clone();
         lines[16] = broken.into();
-        let file = lines.join("\n");
-        let said = problems(&file, FileFormat::Ndjson);
-        assert!(said.len() == 1 && said[0].starts_with(why) && !said[0].contains("secret"), "{said:?}");
-        assert_eq!(results(file.as_bytes(), FileFormat::Ndjson).iter().filter(|result| result.is_ok()).count(), 19);
+        assert_refused(lines.join("\n"), &format!("Line 17: {reason}"));
+        assert_refused(format!("[{}]", lines.join(",\n")), &format!("Line 17: {reason}"));
     }
-}
-
-#[test]
-fn a_broken_line_17_of_a_document_is_named() {
-    let json: Vec<String> = (2..=20).map(|n| format!("{{\"key\":\"/{n}\",\"value\":\"secret\"}}")).collect();
-    let file = |lines: &[String]| format!("[\n{}\n]\n", lines.join(",\n"));
-    for broken in ["{\"key\":\"/17\" \"value\":\"secret\"}", "{\"key\":\"/17\"}", "{\"key\":\"/17\",\"value\":1}", "5"]
+    let before: String = (1..=8).map(|n| format!("- key: /{n}\n  value: secret\n")).collect();
+    for broken in
+        ["- key: a: secret", "- {key: /17}", "- {key: /17, value_base64: '!'}", "- {key: [17], value: secret}"]
     {
-        let mut lines = json.clone();
-        lines[15] = broken.into();
-        let said = problems(&file(&lines), FileFormat::Json);
-        assert!(said.len() == 1 && said[0].starts_with("Line 17: ") && !said[0].contains("secret"), "{said:?}");
+        assert_refused(format!("{before}{broken}\n- key: /z\n  value: secret\n"), "Line 17: ");
     }
-    let yaml = |seventeenth: &str| {
-        let before: String = (1..=8).map(|n| format!("- key: /{n}\n  value: secret\n")).collect();
-        format!("{before}{seventeenth}\n- key: /z\n  value: secret\n")
-    };
-    assert!(problems(&yaml("- key: /17\n  value: ok"), FileFormat::Yaml).is_empty());
-    for broken in [
-        "- key: a: b\n  value: secret",
-        "- {key: /17}",
-        "- {key: /17, value_base64: '!'}",
-        "- {key: [17], value: secret}",
+    let one = &lines[0];
+    assert_refused(format!("[{one},{one},{{\"key\":\"/a\"}}]"), "Line 1: record 3: expected a record");
+}
+
+#[test]
+fn each_record_has_the_line_where_it_begins() {
+    let one = r#"{"key":"/a","value":"b"}"#;
+    for (file, expected) in [
+        (format!("{one}\n\n{one}\n").as_str(), [1, 3]),
+        (&format!("[\n  {{\n    \"key\": \"/a\",\n    \"value\": \"b\"\n  }},\n  {one}\n]"), [2, 6]),
+        ("# comment\n- key: /a\n  value: x\n\n- key: /b\n  value: y\n", [2, 5]),
+        ("/a\n1\n/b\n2\n", [1, 3]),
+        ("{\n\"a\": {\n\"b\": 1,\n\n\"c\": 2}}", [3, 5]),
+        ("key,value\r\n\r\n/a,\"1\r\n2\"\r\n/b,3", [3, 5]),
+        ("# comment\nA='1\n2'\nB=3", [2, 4]),
     ] {
-        let said = problems(&yaml(broken), FileFormat::Yaml);
-        assert!(said.len() == 1 && said[0].starts_with("Line 17: ") && !said[0].contains("secret"), "{said:?}");
+        let (records, _) = parse(file.as_bytes(), "", AUTO).unwrap();
+        assert_eq!(records.iter().map(|record| record.line.unwrap().0).collect::<Vec<_>>(), expected, "{file}");
     }
 }
 
 #[test]
-fn each_record_knows_the_line_where_it_began() {
-    let lines = |file: &str, format| {
-        let mut records = read(Cursor::new(file.as_bytes()), format, MOST);
-        let mut lines = Vec::new();
-        while records.next().is_some() {
-            lines.push(records.line());
-        }
-        lines
-    };
-    let one = "{\"key\":\"/a\",\"value\":\"b\"}";
-    assert_eq!(lines(&format!("{one}\n\n{one}\n"), FileFormat::Ndjson), [1, 3]);
-    let json = format!("[\n  {{\n    \"key\": \"/a\",\n    \"value\": \"b\"\n  }},\n  {one}, {one}\n]");
-    assert_eq!(lines(&json, FileFormat::Json), [2, 6, 6]);
-    assert_eq!(lines("# made by hand\n- key: /a\n  value: x\n\n- key: /b\n  value: y\n", FileFormat::Yaml), [2, 5]);
-    assert_eq!(lines("/a\n1\n/b\n2\n", FileFormat::EtcdctlSimple), [1, 3]);
-    assert_eq!(lines(r#"{"kvs":[{"key":"YQ=="},{"key":"Yg=="}]}"#, FileFormat::Etcdctl), [1, 1]);
+fn a_truncated_file_is_refused() {
+    let one = r#"{"key":"/a","value":"secret"}"#;
+    assert_refused(format!("[{one},\n{one}"), "Line 2: invalid JSON at column 30: expected `,` or `]`");
+    assert_refused(format!("[{one},\n{{\"key\":"), "Line 2: invalid JSON at column 7: EOF");
+    assert_refused(format!("[{one},\n"), "Line 2: invalid JSON at column 1: expected a value");
+    assert_refused(r#"{"kvs":[{"key":"YQ=="}],"count":"#, "expected a value");
+    assert_refused(r#"{"kvs":[{"key":"YQ=="}]"#, "expected `,` or `}`");
+    assert_refused(r#"{"a": "secret""#, "EOF");
+    let packed = gzip(one.as_bytes());
+    assert_refused(&packed[..packed.len() - 3], "invalid gzip data");
+    assert_refused(b"[\n\"\xff\"]", "Line 2: the text is not valid UTF-8");
 }
 
 #[test]
-fn where_a_line_has_many_records_the_message_counts_them() {
-    let one = "{\"key\":\"/a\",\"value\":\"secret\"}";
-    let said = problems(&format!("[{one},{one},{{\"key\":\"/a\"}},{one}]"), FileFormat::Json);
-    assert_eq!(said, ["Line 1: record 3: the record has neither “value” nor “value_base64”"]);
-}
-
-#[test]
-fn files_that_are_too_large_or_of_another_kind_are_refused() {
-    let message = |file: &[u8], format, most| {
-        read(Cursor::new(file), format, most)
-            .next()
-            .and_then(Result::err)
-            .map(|error| error.message)
-            .unwrap_or_default()
-    };
-    assert!(message(b"- key: /a\n  value: x\n", FileFormat::Yaml, 10).contains("larger than 10 bytes"));
-    assert!(
-        message(b"[{\"key\":\"/a\",\"value\":\"x\"}]", FileFormat::Json, 10)
-            .contains("the record is longer than 10 bytes")
-    );
-    assert!(message(b"{                }", FileFormat::Ndjson, 10).contains("longer than 10 bytes"));
-    assert!(message(b"{}", FileFormat::Json, 10).contains("no list of records"));
-    assert!(message(b"[]", FileFormat::Etcdctl, 10).contains("etcdctl get -w json"));
-    assert!(message(b"only a key\n", FileFormat::EtcdctlSimple, 100).contains("the line with its value is missing"));
-    assert!(message(b"[\n\"\xff\"]", FileFormat::Json, 100).contains("no UTF-8"));
-}
-
-#[test]
-fn documents_are_read_one_record_at_a_time_however_long_they_are() {
-    for format in [FileFormat::Json, FileFormat::Etcdctl] {
-        let records: Vec<Record> = (0..10_000).map(|n| record(format!("/{n}").as_bytes(), b"a value")).collect();
-        let file = written(&records, format).expect("written");
-        // In small pieces, as a body comes.
-        let input = std::io::BufReader::with_capacity(7, Cursor::new(&file));
-        let back: Vec<Record> =
-            read(input, format, 200).map(|record| record.map_err(|e| e.to_string()).expect("read")).collect();
-        assert!(back == records && file.len() > 200_000, "{}", format.as_str());
-    }
-}
-
-#[test]
-fn a_document_that_is_cut_off_or_broken_is_told_where() {
-    let one = "{\"key\":\"/a\",\"value\":\"secret\"}";
-    for (file, wanted) in [
-        (format!("[{one},\n{one}"), "Line 2: column 30: a comma or the end of the list is missing"),
-        (format!("[{one},\n{{\"key\":"), "Line 2: column 7: it ends where a value should be"),
-        (format!("[{one},\n"), "Line 2: column 1: a record is missing"),
-        (format!("[{one}]\n{one}"), "Line 2: column 1: something follows the end of the document"),
-        (format!("[{one}\n{one}]"), "Line 2: column 1: a comma or the end of the list is missing"),
-        // Without its quote, all that follows the name would be one record.
-        (
-            format!("[{one},\n{{\"key:1}},\n{}{one}]", format!("{one},\n").repeat(200)),
-            "Line 2: column 9: a string holds a control",
-        ),
-    ] {
-        let mut records = read(Cursor::new(file.as_bytes()), FileFormat::Json, 2000);
-        let said = records.find_map(Result::err).map(|error| error.to_string()).unwrap_or_default();
-        assert!(said.starts_with(wanted) && !said.contains("secret"), "{said}, and not {wanted}");
-    }
-    let kvs = "\"kvs\":[{\"key\":\"YQ==\"}]";
-    for (file, keys, wrong) in [
-        (format!("{{\"header\":{{\"kvs\":[1]}},{kvs},\"more\":true,\"count\":1}}"), 1, 0),
-        (format!("{{{kvs},{kvs}}}"), 1, 0),
-        (format!("{{{kvs},\"count\":"), 1, 1),
-        (format!("{{{kvs}"), 1, 1),
-        ("{\"kvs\":null,\"count\":0}".to_owned(), 0, 0),
-        ("{}".to_owned(), 0, 0),
-    ] {
-        let (read, broken): (Vec<_>, Vec<_>) =
-            results(file.as_bytes(), FileFormat::Etcdctl).into_iter().partition(Result::is_ok);
-        assert_eq!((read.len(), broken.len()), (keys, wrong), "{file}");
-    }
-}
-
-#[test]
-fn a_line_break_does_not_fit_into_lines_of_etcdctl() {
-    let refused = written(&[record(b"/a", b"1\n2")], FileFormat::EtcdctlSimple);
-    assert!(matches!(refused, Err(ExportError::LineBreak(key)) if key == Key::raw("/a")));
-}
-
-#[test]
-fn formats_are_told_by_their_beginning() {
-    let records = [record(b"/service/a", b"1"), record(b"/service/b", b"2")];
+fn exports_are_detected_and_have_no_warnings() {
+    // The first key is valid base64, and the others need escape sequences.
+    let record = |key: &[u8]| Record { create_revision: Some(Wide(2)), ..record(key, b"ZGIx") };
+    let records = [record(b"L2Fw"), record(b"C:\\temp\\new"), record(b"/a\n\xff")];
     for format in FileFormat::ALL {
-        assert_eq!(detect(&written(&records, format).expect("written")), format);
-        assert_eq!(format.as_str().parse(), Ok(format));
+        let file = written(&records, format).unwrap();
+        let (_, report) = parse(&file, "", AUTO).unwrap();
+        assert_eq!((report.format.as_str(), report.warnings), (format.as_str(), Vec::new()));
+        assert!(records_in(&file) == records);
     }
-    assert_eq!(detect(b"# comment\n- key: a"), FileFormat::Yaml);
-    assert_eq!(detect(b""), FileFormat::Ndjson);
 }
 
 fn any_bytes() -> impl Strategy<Value = Vec<u8>> {
@@ -247,17 +198,18 @@ proptest! {
         let records: Vec<Record> = records.into_iter().map(|record| record.0).collect();
         for format in [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl] {
             let file = written(&records, format).expect("it can be written");
-            let back = results(&file, format);
-            prop_assert!(back.iter().map(|result| result.as_ref().ok()).eq(records.iter().map(Some)), "{}", String::from_utf8_lossy(&file));
+            prop_assert!(records_in(&file) == records, "{}", String::from_utf8_lossy(&file));
         }
     }
 
     #[test]
-    fn no_file_is_too_strange_to_be_read(file in proptest::collection::vec(any::<u8>(), 0..200), text in "[\\[\\]{}\",:a-z \n-]{0,80}") {
+    fn no_input_panics(file in proptest::collection::vec(any::<u8>(), 0..200), text in "[\\[\\]{}\",:;=/\\\\'&*<a-cué \r\n-]{0,60}") {
         for file in [file.as_slice(), text.as_bytes()] {
-            detect(file);
-            for format in FileFormat::ALL {
-                prop_assert!(read(Cursor::new(file), format, 100).count() <= file.len() + 1);
+            for format in ImportFormat::ALL.map(Some).into_iter().chain([None]) {
+                match parse(file, "", ImportOptions { format, ..AUTO }) {
+                    Ok((records, _)) => prop_assert!(records.iter().all(|record| record.line >= Some(Wide(1)))),
+                    Err(message) => prop_assert!(!message.is_empty()),
+                }
             }
         }
     }

@@ -5,7 +5,6 @@ use super::{
     FileFormat, Record,
     entry::{Entry, EtcdctlKv},
 };
-use quorate_domain::keys::Key;
 use serde::Serialize;
 use std::io::{self, Write};
 
@@ -28,9 +27,6 @@ pub enum ExportError {
     /// Where it is written to refuses.
     #[error("the file could not be written: {0}")]
     Io(#[from] io::Error),
-    /// The key, or its value, has a line break, which `etcdctl-simple` cannot tell from the end of a line.
-    #[error("{0} or its value has a line break; choose another format than etcdctl-simple")]
-    LineBreak(Key),
 }
 
 /// Writes a file of keys.
@@ -66,7 +62,7 @@ impl<W: Write> Writer<W> {
     /// Writes one more record.
     ///
     /// # Errors
-    /// `out` refuses, or the format cannot hold the record.
+    /// `out` refuses.
     pub fn record(&mut self, record: &Record) -> Result<(), ExportError> {
         let between: &[u8] = match (self.format, self.written) {
             (FileFormat::Json, 0) => b"[\n",
@@ -86,15 +82,6 @@ impl<W: Write> Writer<W> {
             FileFormat::Yaml => {
                 let list = yaml_serde::to_string(&[Entry::of(record, plain_in_yaml)]).map_err(io::Error::other)?;
                 self.out.write_all(list.as_bytes())?;
-            }
-            FileFormat::EtcdctlSimple => {
-                if record.key.as_bytes().contains(&b'\n') || record.value.contains(&b'\n') {
-                    return Err(ExportError::LineBreak(record.key.clone()));
-                }
-                for line in [record.key.as_bytes(), &record.value] {
-                    self.out.write_all(line)?;
-                    self.out.write_all(b"\n")?;
-                }
             }
         }
         self.written += 1;

@@ -20,7 +20,7 @@ pub fn check(value: &[u8], syntax: Syntax) -> Result<(), FieldError> {
     match syntax {
         Syntax::Any => Ok(()),
         Syntax::Json => json::parse(text).map_err(|error| wrong(json_words(&error))),
-        Syntax::Yaml => yaml::parse(text, yaml::LONGEST).map(|_| ()).map_err(|error| wrong(yaml_words(&error))),
+        Syntax::Yaml => yaml::parse(text).map(|_| ()).map_err(|error| wrong(yaml_words(&error))),
     }
 }
 
@@ -30,7 +30,7 @@ fn json_words(error: &serde_json::Error) -> String {
 }
 
 /// The reason alone. serde_json's own words for syntax are fixed sentences; they do not hold what was read.
-pub(crate) fn json_reason(error: &serde_json::Error) -> String {
+fn json_reason(error: &serde_json::Error) -> String {
     let said = error.to_string();
     let said = said.split(" at line ").next().unwrap_or_default();
     match said {
@@ -57,33 +57,6 @@ pub(crate) fn json_reason(error: &serde_json::Error) -> String {
 }
 
 /// Place and reason of what is no YAML.
-fn yaml_words(error: &yaml_serde::Error) -> String {
-    let reason = yaml_reason(error);
-    match error.location() {
-        Some(place) => format!("line {}, column {}: {reason}", place.line(), place.column()),
-        None => reason,
-    }
-}
-
-/// The reason alone. The scanner's words are fixed sentences that may name places after them.
-pub(crate) fn yaml_reason(error: &yaml_serde::Error) -> String {
-    let said = error.to_string();
-    let said = said.split(" at line ").next().unwrap_or_default();
-    let said = said.split(" at position ").next().unwrap_or_default();
-    match said {
-        "mapping values are not allowed in this context" => {
-            "a colon with a value is not allowed here; text with a colon in it needs quotes".into()
-        }
-        "did not find expected key" => "a field was expected here; mind how far the line is indented".into(),
-        "could not find expected ':'" => "a colon is missing after the name of a field".into(),
-        "did not find expected '-' indicator" => "an item with “- ” was expected here; mind the indentation".into(),
-        "did not find expected ',' or ']'" => "a comma or the end of the list is missing".into(),
-        "did not find expected ',' or '}'" => "a comma or the end of the mapping is missing".into(),
-        "found character that cannot start any token" => {
-            "a character here cannot begin anything, such as a tab or one of @ ` %".into()
-        }
-        "found unexpected end of stream" => "it ends inside of a string".into(),
-        "recursion limit exceeded" => "it is nested more than 128 deep".into(),
-        other => other.to_owned(),
-    }
+fn yaml_words(error: &granit_parser::ScanError) -> String {
+    format!("line {}, column {}: {}", error.marker().line(), error.marker().col() + 1, yaml::reason(error))
 }

@@ -119,7 +119,25 @@ fn gzip_that_is_broken_is_shown_as_bytes_and_a_bomb_is_cut() {
     assert_eq!((broken.gzip, broken.detected), (false, Form::Hex));
     let bomb = view(&gzip(&vec![b'a'; 8 * 1024 * 1024]), None, true);
     assert!(bomb.gzip && bomb.cut);
-    assert_eq!(bomb.text.len(), MOST);
+    assert_eq!(bomb.text.len(), 4 << 20);
+}
+
+#[test]
+fn yaml_aliases_and_tag_directives_are_not_expanded() {
+    let levels: String = (1..60).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1)).collect();
+    let aliases = format!("a0: &a0 x\n{levels}");
+    assert_eq!(view(aliases.as_bytes(), None, false).detected, Form::Yaml);
+    // Each tag would copy the prefix.
+    let tags = format!("%TAG ! {}\n---\n{}", "x".repeat(10_000), "- !a\n".repeat(1000));
+    assert_eq!(view(tags.as_bytes(), None, false).detected, Form::Text);
+    assert!(check(tags.as_bytes(), Syntax::Yaml).is_err());
+}
+
+#[test]
+fn a_value_above_the_default_request_size_can_be_checked_and_edited() {
+    let value = format!("a: {}\n", "x".repeat(5 << 20));
+    assert_eq!(check(value.as_bytes(), Syntax::Yaml), Ok(()));
+    assert!(!view(value.as_bytes(), Some(Form::Text), true).cut);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use quorate_domain::{
     cluster::ClusterRecord,
     keys::{ImportKeysParams, ImportMode},
-    plan::OperationClass,
+    plan::{Check, OperationClass, Verdict},
     wide::Wide,
 };
 use serde::Deserialize;
@@ -52,7 +52,12 @@ impl Kind for ImportKeys {
         let target = ClusterTarget::from(&record);
         let file = Origin::File(params.file.clone());
         let told = forecast_at(planner, &target, &file, params.mode, &mut params.revision).await;
-        self.compose(&record, &params, told)
+        let mut plan = self.compose(&record, &params, told)?;
+        if let Some(report) = kept.file.parsed {
+            plan.checks.push(Check::new("format", "", Verdict::Pass, report.summary(), ""));
+            plan.warnings.splice(..0, report.warnings.into_iter().map(|warning| warning.message));
+        }
+        Ok(plan)
     }
 }
 

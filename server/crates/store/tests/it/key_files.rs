@@ -24,6 +24,7 @@ fn file(n: u8) -> KeyFile {
         actor: "anna".into(),
         why: "uploaded".into(),
         until: Timestamp(500),
+        parsed: None,
     }
 }
 

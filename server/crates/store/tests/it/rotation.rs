@@ -23,6 +23,7 @@ async fn every_sealed_value_of_every_table_changes_keys() {
         actor: "anna".into(),
         why: "uploaded".into(),
         until: Timestamp(i64::MAX),
+        parsed: None,
     };
     let anna = user("anna");
     let mut tx = f.store.begin().await.unwrap();

@@ -1,0 +1,148 @@
+//! Reads `.env` and Java properties files. Variables are never expanded: the usual libraries would substitute the
+//! console's own environment.
+
+use super::{BACKSLASH_ADVICE, ImportError, read::Sink};
+use quorate_domain::keys::ParseWarningKind;
+
+/// Numbers the lines of a text with LF, CRLF or CR line ends.
+fn lines(text: &str) -> impl Iterator<Item = (u64, &str)> {
+    (1..).zip(text.lines().flat_map(|line| line.split('\r')))
+}
+
+pub(super) fn env(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    let mut lines = lines(text);
+    while let Some((number, line)) = lines.next() {
+        let line = line.trim_start();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let assignment = line.strip_prefix("export ").unwrap_or(line).split_once('=');
+        let (name, rest) = assignment
+            .map(|(name, rest)| (name.trim(), rest))
+            .filter(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace))
+            .ok_or_else(|| ImportError::at(number, "expected NAME=value. Quote values that span several lines."))?;
+        let value = match rest.trim_start().chars().next() {
+            Some(quote @ ('"' | '\'')) => {
+                let escapes = quote == '"' && !sink.report.literal_backslashes;
+                let text = std::iter::once(&rest.trim_start()[1..]).chain(lines.by_ref().map(|(_, line)| line));
+                let (value, suspicious) =
+                    quoted(text, quote, escapes).map_err(|reason| ImportError::at(number, reason))?;
+                if suspicious {
+                    warn_about_backslash(number, sink);
+                }
+                value
+            }
+            _ => {
+                let comment = [" #", "\t#"].iter().filter_map(|start| rest.find(start)).min();
+                rest[..comment.unwrap_or(rest.len())].trim().to_owned()
+            }
+        };
+        sink.pair(number, name, value)?;
+    }
+    Ok(())
+}
+
+/// Reads up to the closing quote. Also returns whether the value has unusual escapes, as a Windows path does.
+fn quoted<'a>(
+    lines: impl Iterator<Item = &'a str>,
+    quote: char,
+    escapes: bool,
+) -> Result<(String, bool), &'static str> {
+    let (mut value, mut suspicious) = (String::new(), false);
+    for line in lines {
+        let mut chars = line.chars();
+        while let Some(c) = chars.next() {
+            if c == quote {
+                let rest = chars.as_str().trim_start();
+                let ends = rest.is_empty() || rest.starts_with('#');
+                return if ends { Ok((value, suspicious)) } else { Err("unexpected text after the closing quote.") };
+            }
+            if c != '\\' || !escapes {
+                value.push(c);
+                continue;
+            }
+            let escaped = chars.next();
+            suspicious |= !matches!(escaped, Some('n' | 'r' | '"' | '\\' | '$'));
+            match escaped {
+                Some(c @ ('"' | '\\' | '$')) => value.push(c),
+                Some(c @ ('n' | 'r' | 't')) => value.push(control(c)),
+                other => value.extend(std::iter::once('\\').chain(other)),
+            }
+        }
+        value.push('\n');
+    }
+    Err("the value has no closing quote.")
+}
+
+pub(super) fn properties(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    const SPACE: [char; 3] = [' ', '\t', '\u{c}'];
+    let escapes = !sink.report.literal_backslashes;
+    let continues = |line: &str| escapes && (line.len() - line.trim_end_matches('\\').len()) % 2 == 1;
+    let mut lines = lines(text).map(|(number, line)| (number, line.trim_start_matches(SPACE)));
+    while let Some((number, mut last)) = lines.next() {
+        if last.is_empty() || last.starts_with(['#', '!']) {
+            continue;
+        }
+        let mut line = last.to_owned();
+        while continues(last) {
+            line.pop();
+            last = lines.next().map_or("", |(_, next)| next);
+            line.push_str(last);
+        }
+        let mut escaped = false;
+        let separator = line.find(|c: char| {
+            let is_separator = !escaped && (c == '=' || c == ':' || SPACE.contains(&c));
+            escaped = escapes && !escaped && c == '\\';
+            is_separator
+        });
+        // Java would make such a line a key, but it is more often a stray part of a value.
+        let (name, rest) = line.split_at(separator.ok_or_else(|| ImportError::at(number, "expected name=value."))?);
+        let rest = rest.trim_start_matches(SPACE);
+        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(SPACE);
+        let (name, value) = (unescape(name, number, sink)?, unescape(value, number, sink)?);
+        sink.pair(number, name, value)?;
+    }
+    Ok(())
+}
+
+/// Resolves Java's escape sequences. A `\uXXXX` is a UTF-16 code unit, so two of them can form one character.
+fn unescape(text: &str, line: u64, sink: &mut Sink<'_>) -> Result<String, ImportError> {
+    if sink.report.literal_backslashes || !text.contains('\\') {
+        return Ok(text.to_owned());
+    }
+    let invalid = || ImportError::at(line, format!("invalid \\uXXXX escape sequence. {BACKSLASH_ADVICE}"));
+    let (mut units, mut chars) = (Vec::new(), text.chars());
+    while let Some(mut c) = chars.next() {
+        if c == '\\' {
+            c = chars.next().unwrap_or(c);
+            if c == 'u' {
+                let digits = chars.as_str().get(..4).ok_or_else(invalid)?;
+                units.push(u16::from_str_radix(digits, 16).map_err(|_| invalid())?);
+                chars.nth(3);
+                continue;
+            }
+            if c.is_alphanumeric() && !matches!(c, 'n' | 'r') {
+                warn_about_backslash(line, sink);
+            }
+            c = control(c);
+        }
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
+    }
+    String::from_utf16(&units).map_err(|_| invalid())
+}
+
+/// The character that a backslash followed by `c` stands for.
+fn control(c: char) -> char {
+    match c {
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        'f' => '\u{c}',
+        other => other,
+    }
+}
+
+fn warn_about_backslash(line: u64, sink: &mut Sink<'_>) {
+    let message = format!("backslashes were read as escape sequences. {BACKSLASH_ADVICE}");
+    sink.warn(ParseWarningKind::Backslash, Some(line), &message);
+}

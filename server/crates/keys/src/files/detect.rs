@@ -1,0 +1,160 @@
+//! Detects the format of an import file from its beginning. There is no fallback format: an unknown file is refused.
+
+use super::{
+    ImportError,
+    read::{decode, is_base64_text},
+    table,
+};
+use crate::forms::{
+    json::{Token, tokens},
+    plain_text,
+};
+use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport};
+
+/// Beginnings of files that are often uploaded by mistake, with the message for each.
+const UNSUPPORTED: [(&str, &str); 3] = [
+    ("```", "The file begins with a Markdown code fence. Remove the ``` lines."),
+    ("\"ClusterID\" :", "The output of etcdctl get -w fields cannot be imported. Use etcdctl get -w json."),
+    ("PK\u{3}\u{4}", "The file is a ZIP archive or a spreadsheet. Extract it, or save the sheet as CSV."),
+];
+
+/// Completes the user's options for a file that begins with `head`.
+pub(super) fn choose(head: &str, name: &str, options: ImportOptions) -> Result<ParseReport, ImportError> {
+    if let Some((_, message)) = UNSUPPORTED.iter().find(|(start, _)| head.trim_start().starts_with(start)) {
+        return Err(ImportError::file(*message));
+    }
+    let format = match (options.format, detect(head, name)) {
+        (Some(ImportFormat::Json), Some(ImportFormat::JsonMap)) => ImportFormat::JsonMap,
+        (Some(format), _) | (None, Some(format)) => format,
+        (None, None) => {
+            return Err(ImportError::file(
+                "The file format was not recognized. Select a format (API: format), or convert the file to JSON, YAML \
+                 or CSV.",
+            ));
+        }
+    };
+    let detected = options.format.is_none();
+    let decode = match format {
+        // These formats define their own encoding.
+        ImportFormat::Etcdctl | ImportFormat::Consul => None,
+        ImportFormat::EtcdctlSimple if detected && is_hex(head) => options.decode.or(Some(ImportDecoding::Hex)),
+        _ => options.decode,
+    };
+    Ok(ParseReport { format, detected, decode, literal_backslashes: options.literal_backslashes, warnings: Vec::new() })
+}
+
+fn detect(head: &str, name: &str) -> Option<ImportFormat> {
+    if head.trim_start().starts_with(['{', '[']) {
+        return json_format(head.trim_start());
+    }
+    let name = name.to_ascii_lowercase();
+    let by_name = match name.trim_end_matches(".gz").rsplit('.').next() {
+        Some("properties") => return Some(ImportFormat::Properties),
+        Some("env") => return Some(ImportFormat::Env),
+        Some("csv") => Some(ImportFormat::Csv),
+        Some("tsv") => Some(ImportFormat::Tsv),
+        Some("yaml" | "yml") => Some(ImportFormat::Yaml),
+        _ => None,
+    };
+    let is_content = |line: &&str| !line.is_empty() && !line.starts_with(['#', '!']);
+    let lines: Vec<&str> = head.split(['\n', '\r']).map(str::trim).filter(is_content).collect();
+    let Some(&first) = lines.first() else { return Some(ImportFormat::Yaml) };
+    let second = lines.get(1).copied();
+    let layout = table::Layout::find(head, &table::DELIMITERS);
+    let table = layout.as_ref().map(table::Layout::format);
+    // A path on the first line can also be a key that contains a separator, followed by its value.
+    let path_then_value = first.starts_with('/') && second.is_some_and(|line| !line.starts_with('/'));
+    if first == "-" || ["- ", "---", "%YAML", "%TAG"].iter().any(|start| first.starts_with(start)) {
+        Some(ImportFormat::Yaml)
+    } else if layout.is_some_and(|layout| layout.has_header()) {
+        table
+    } else if assigned_name(first).is_some() && (!path_then_value || second.and_then(assigned_name).is_some()) {
+        let dotted = lines.iter().filter_map(|line| assigned_name(line)).any(|name| name.contains('.'));
+        Some(if dotted && !first.starts_with('/') { ImportFormat::Properties } else { ImportFormat::Env })
+    } else if table.is_some() {
+        table
+    } else if first.contains(": ") || first.ends_with(':') {
+        Some(ImportFormat::Yaml)
+    } else if head.starts_with(first) && (is_name(first) || path_then_value || is_hex(head)) {
+        Some(ImportFormat::EtcdctlSimple)
+    } else {
+        by_name
+    }
+}
+
+/// Whether `text` looks like a key name and not like a sentence, a table row or an assignment.
+pub(super) fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "/._-:@".contains(c))
+}
+
+/// The name in a `NAME=value` line.
+fn assigned_name(line: &str) -> Option<&str> {
+    let (name, _) = line.strip_prefix("export ").unwrap_or(line).split_once('=')?;
+    Some(name.trim()).filter(|name| is_name(&name.replace(['[', ']'], "")) && !name.ends_with(':'))
+}
+
+/// Whether the first key is written like the output of `etcdctl get --hex`, or is a path in plain hexadecimal.
+fn is_hex(head: &str) -> bool {
+    let first = head.lines().next().unwrap_or_default();
+    decode(ImportDecoding::Hex, first.as_bytes()).is_some_and(|key| {
+        first.starts_with("\\x") || plain_text(&key).is_some_and(|key| key.len() > 1 && key.starts_with('/'))
+    })
+}
+
+fn json_format(head: &str) -> Option<ImportFormat> {
+    let list = head.starts_with('[');
+    if list && !head[1..].trim_start().starts_with(['{', '[', ']', '"']) && head.trim_end().len() > 1 {
+        // An INI or TOML section.
+        return None;
+    }
+    let fields = first_object(head);
+    let position = |name: &str| fields.iter().position(|(field, _)| field.eq_ignore_ascii_case(name));
+    let (key, value) = (position("key"), position("value").or(position("value_base64")));
+    // Quorate writes the value before the revisions. etcd writes it after them, and encodes the key.
+    let from_etcd = key.zip(position("create_revision")).is_some_and(|(key, revision)| {
+        value.is_none_or(|value| revision < value) && (revision == key + 1 || is_base64_text(fields[key].1.as_bytes()))
+    });
+    // A long first field can hide the others from `head`.
+    let is_record = key.and(value).is_some() || (fields.len() == 1 && key.or(value).is_some());
+    Some(if from_etcd || is_range_response(head) {
+        ImportFormat::Etcdctl
+    } else if list && key.and(position("flags")).is_some() {
+        ImportFormat::Consul
+    } else if list {
+        ImportFormat::Json
+    } else if is_record {
+        ImportFormat::Ndjson
+    } else {
+        ImportFormat::JsonMap
+    })
+}
+
+/// Whether the file is a whole range response, as opposed to only its `kvs`.
+pub(super) fn is_range_response(head: &str) -> bool {
+    let fields = first_object(head);
+    let only = |names: &[&str]| fields.iter().all(|(name, _)| names.contains(name));
+    let has = |wanted: &str| fields.iter().any(|(name, _)| *name == wanted);
+    head.trim_start().starts_with('{')
+        && (has("kvs") || (has("header") && only(&["header", "count", "more"]) && head.contains("\"revision\"")))
+}
+
+/// The field names of the first JSON object, each with its value if that is a scalar.
+fn first_object(head: &str) -> Vec<(&str, &str)> {
+    let mut fields: Vec<(&str, &str)> = Vec::new();
+    let (mut depth, mut in_value) = (0, false);
+    for token in tokens(head).skip_while(|token| *token != Token::Open('{')) {
+        match token {
+            Token::Open(_) => depth += 1,
+            Token::Close(_) if depth == 1 => break,
+            Token::Close(_) => depth -= 1,
+            _ if depth > 1 => {}
+            Token::Colon => in_value = true,
+            Token::Comma => in_value = false,
+            Token::Scalar(text) => match fields.last_mut() {
+                Some((_, value)) if in_value => *value = text.trim_matches('"'),
+                _ => fields.push((text.trim_matches('"'), "")),
+            },
+        }
+    }
+    fields
+}

@@ -1,0 +1,113 @@
+//! Builds a record from the named fields of a JSON object or a YAML map.
+
+use super::{BACKSLASH_ADVICE, ImportError, Record, read::Sink};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use quorate_domain::{
+    ids::LeaseId,
+    keys::{Key, ParseWarningKind},
+    wide::Wide,
+};
+
+/// The error for a record of the wrong shape.
+pub(super) const SHAPE: &str = "expected a record with the fields \"key\" and \"value\".";
+const NAMES: [&str; 8] =
+    ["key", "value", "value_base64", "lease", "create_revision", "mod_revision", "version", "line"];
+
+/// The program whose conventions a record follows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dialect {
+    /// The key has escape sequences. The value is text, or base64 in `value_base64`.
+    Quorate,
+    /// The key and the value are base64. An empty value is omitted.
+    Etcd,
+    /// The key is text and the value is base64.
+    Consul,
+}
+
+/// The fields of one record, in the order of `NAMES`. A null is an empty field.
+#[derive(Default)]
+pub(super) struct Fields {
+    known: [Option<Vec<u8>>; NAMES.len()],
+    unknown: bool,
+    repeated: bool,
+}
+
+impl Fields {
+    pub fn set(&mut self, name: &[u8], content: Vec<u8>) {
+        match NAMES.iter().position(|known| name.eq_ignore_ascii_case(known.as_bytes())) {
+            Some(index) => self.repeated |= self.known[index].replace(content).is_some(),
+            None => self.unknown = true,
+        }
+    }
+
+    /// Adds the record to `sink`.
+    pub fn emit(self, line: u64, dialect: Dialect, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+        let unknown = self.unknown;
+        let mut record = self.record(dialect).map_err(|reason| sink.invalid(line, &reason))?;
+        if dialect == Dialect::Quorate {
+            if unknown {
+                sink.warn(ParseWarningKind::Ignored, Some(line), "the record has unknown fields, which were ignored.");
+            }
+            record.key = unescape(record.key, line, sink)?;
+        }
+        sink.push(line, record)
+    }
+
+    fn record(self, dialect: Dialect) -> Result<Record, String> {
+        if self.repeated {
+            return Err("the record has the same field twice.".into());
+        }
+        let [key, value, value_base64, lease, create_revision, mod_revision, version, _] = self.known;
+        let key = key.ok_or(SHAPE)?;
+        let base64 = |part: &str, encoded: Vec<u8>| {
+            STANDARD.decode(encoded).map_err(|_| format!("the {part} is not valid base64."))
+        };
+        let value = match (dialect, value, value_base64) {
+            (Dialect::Quorate, None, None) => return Err(SHAPE.into()),
+            (Dialect::Quorate, value, Some(encoded)) if !encoded.is_empty() => {
+                if value.is_some_and(|value| !value.is_empty()) {
+                    return Err("the record has both \"value\" and \"value_base64\". Remove one.".into());
+                }
+                base64("value", encoded)?
+            }
+            (Dialect::Quorate, value, _) => value.unwrap_or_default(),
+            (_, value, _) => base64("value", value.unwrap_or_default())?,
+        };
+        let lease = number("lease", lease, |text| {
+            let hex = u64::from_str_radix(text, 16).ok().filter(|_| dialect == Dialect::Quorate);
+            hex.or_else(|| text.parse().ok().map(i64::cast_unsigned))
+        })?;
+        let decimal = |name, field| number(name, field, |text| text.parse().ok()).map(|number| number.map(Wide));
+        Ok(Record {
+            key: Key(if dialect == Dialect::Etcd { base64("key", key)? } else { key }),
+            value,
+            lease: lease.map(LeaseId),
+            create_revision: decimal("create_revision", create_revision)?,
+            mod_revision: decimal("mod_revision", mod_revision)?,
+            version: decimal("version", version)?,
+            line: None,
+        })
+    }
+}
+
+/// Parses an optional number. As in etcd, 0 means that it is not set.
+fn number(name: &str, field: Option<Vec<u8>>, parse: impl Fn(&str) -> Option<u64>) -> Result<Option<u64>, String> {
+    let Some(field) = field.filter(|field| !field.is_empty()) else { return Ok(None) };
+    let number = parse(&String::from_utf8_lossy(&field)).ok_or_else(|| format!("\"{name}\" is not a number."))?;
+    Ok((number != 0).then_some(number))
+}
+
+/// Resolves the escape sequences in a key, and warns about those that an export would not contain.
+fn unescape(key: Key, line: u64, sink: &mut Sink<'_>) -> Result<Key, ImportError> {
+    let text = match std::str::from_utf8(&key.0) {
+        Ok(text) if text.contains('\\') && !sink.report.literal_backslashes => text,
+        _ => return Ok(key),
+    };
+    let invalid = |_| sink.invalid(line, &format!("the key has an invalid escape sequence. {BACKSLASH_ADVICE}"));
+    let unescaped: Key = text.parse().map_err(invalid)?;
+    if unescaped.to_string() != text {
+        let message = format!("a backslash in the key was read as an escape sequence. {BACKSLASH_ADVICE}");
+        sink.warn(ParseWarningKind::Backslash, Some(line), &message);
+    }
+    Ok(unescaped)
+}

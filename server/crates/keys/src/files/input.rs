@@ -1,0 +1,91 @@
+//! Turns the bytes of an upload into text: gzip, byte order marks, UTF-16, and the limits on expansion.
+
+use super::ImportError;
+use encoding_rs::{UTF_16BE, UTF_16LE};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use flate2::read::MultiGzDecoder;
+use quorate_domain::keys::{DOCUMENT_MAX, FILE_MAX};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Take};
+
+/// Format detection sees this many bytes.
+const HEAD: u64 = 64 << 10;
+/// Any input may expand to this size, so that a small file is never refused for its ratio.
+const FREE_EXPANSION: u64 = 16 << 20;
+/// Key files compress by 10 to 50 times. Deflate's maximum is about 1,000.
+const GZIP_RATIO: u64 = 200;
+
+/// The size to which `bytes` of input may expand.
+pub(super) fn expansion_limit(bytes: u64, ratio: u64) -> u64 {
+    bytes.saturating_mul(ratio).saturating_add(FREE_EXPANSION).min(FILE_MAX)
+}
+
+/// Returns the beginning of the text, and a reader of the whole text.
+pub(super) fn open<'a>(upload: impl Read + 'a) -> io::Result<(String, impl BufRead + 'a)> {
+    let (magic, upload) = peek(upload, 2)?;
+    let plain: Box<dyn Read + 'a> = match magic[..] {
+        [0x1f, 0x8b] => Box::new(Gunzip { decoder: MultiGzDecoder::new(upload.take(u64::MAX)), expanded: 0 }),
+        _ => Box::new(upload),
+    };
+    let (first, plain) = peek(plain, 4)?;
+    let utf16_without_bom = match first[..] {
+        [1..=0x7f, 0, 1..=0x7f, 0] => Some(UTF_16LE),
+        [0, 1..=0x7f, 0, 1..=0x7f] => Some(UTF_16BE),
+        _ => None,
+    };
+    // Other input passes unchanged, because values in etcdctl's plain output can be binary.
+    let text =
+        DecodeReaderBytesBuilder::new().encoding(utf16_without_bom).utf8_passthru(true).strip_bom(true).build(plain);
+    let (head, text) = peek(text, HEAD)?;
+    Ok((String::from_utf8_lossy(&head).into_owned(), BufReader::with_capacity(64 << 10, text)))
+}
+
+/// Reads the first bytes without consuming them, however the upload is split into chunks.
+fn peek<R: Read>(mut input: R, length: u64) -> io::Result<(Vec<u8>, impl Read)> {
+    let mut first = Vec::new();
+    input.by_ref().take(length).read_to_end(&mut first)?;
+    Ok((first.clone(), Cursor::new(first).chain(input)))
+}
+
+struct Gunzip<R> {
+    /// `Take` only counts the compressed bytes.
+    decoder: MultiGzDecoder<Take<R>>,
+    expanded: u64,
+}
+
+impl<R: Read> Read for Gunzip<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let read = self.decoder.read(into).map_err(|error| io::Error::other(format!("invalid gzip data: {error}")))?;
+        self.expanded += read as u64;
+        if self.expanded > expansion_limit(u64::MAX - self.decoder.get_ref().limit(), GZIP_RATIO) {
+            return Err(io::Error::other(format!(
+                "the gzip data expands to more than {GZIP_RATIO} times its size or more than {} MiB. Upload it \
+                 uncompressed, or split it",
+                FILE_MAX >> 20
+            )));
+        }
+        Ok(read)
+    }
+}
+
+/// Reads a file that is parsed in memory.
+pub(super) fn document(input: impl Read) -> Result<Vec<u8>, ImportError> {
+    let mut bytes = Vec::new();
+    input.take(DOCUMENT_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > DOCUMENT_MAX {
+        let limit = DOCUMENT_MAX >> 20;
+        return Err(ImportError::file(format!("Files in this format are limited to {limit} MiB. Use NDJSON or CSV.")));
+    }
+    Ok(bytes)
+}
+
+/// Checks that `bytes`, which begin on line `first`, are UTF-8.
+pub(super) fn utf8(bytes: &[u8], first: u64) -> Result<&str, ImportError> {
+    std::str::from_utf8(bytes).map_err(|error| {
+        let line = first + line_breaks(&bytes[..error.valid_up_to()]);
+        ImportError::at(line, "the text is not valid UTF-8. Save the file as UTF-8.")
+    })
+}
+
+pub(super) fn line_breaks(bytes: &[u8]) -> u64 {
+    memchr::memchr_iter(b'\n', bytes).count() as u64
+}

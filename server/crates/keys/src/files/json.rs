@@ -1,0 +1,240 @@
+//! Streams JSON records from lists, range responses and sequences of objects such as NDJSON. This module only finds
+//! where each record ends, so that one record is in memory at a time. serde_json parses the record.
+
+use super::{
+    ImportError,
+    fields::{Dialect, Fields, SHAPE},
+    input::{line_breaks, utf8},
+    read::Sink,
+};
+use crate::forms::json::parse;
+use quorate_domain::keys::{DOCUMENT_MAX, ParseWarningKind};
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error as _, MapAccess, Visitor},
+};
+use serde_json::value::RawValue;
+use std::{fmt, io::BufRead};
+
+/// Reads all records. With `responses`, a top-level object is a range response and not a record.
+pub(super) fn records(
+    input: impl BufRead,
+    dialect: Dialect,
+    responses: bool,
+    sink: &mut Sink<'_>,
+) -> Result<(), ImportError> {
+    let mut stream = Stream { input, at: Position { line: 1, column: 0 }, dialect };
+    while let Some(first) = stream.peek()? {
+        match first {
+            b'[' => stream.items(b']', |stream| stream.record(sink))?,
+            b'{' if responses => stream.items(b'}', |stream| stream.response_field(sink))?,
+            _ => stream.record(sink)?,
+        }
+    }
+    Ok(())
+}
+
+/// A line, from 1, and the number of bytes before the position on that line.
+#[derive(Clone, Copy)]
+pub(super) struct Position {
+    pub line: u64,
+    pub column: usize,
+}
+
+impl Position {
+    fn after(self, bytes: &[u8]) -> Self {
+        match memchr::memrchr(b'\n', bytes) {
+            Some(last) => Self { line: self.line + line_breaks(bytes), column: bytes.len() - last - 1 },
+            None => Self { column: self.column + bytes.len(), ..self },
+        }
+    }
+
+    /// The error in a JSON value that begins here. serde's type errors quote the input, so they are replaced.
+    pub fn error(self, error: &serde_json::Error) -> ImportError {
+        if error.is_data() {
+            return ImportError::at(self.line, SHAPE);
+        }
+        let message = error.to_string();
+        let reason = message.split(" at line ").next().unwrap_or_default();
+        let place = match error.line() as u64 {
+            0 | 1 => format!("column {}", self.column + error.column()),
+            line => format!("line {}, column {}", self.line + line - 1, error.column()),
+        };
+        ImportError::at(self.line, format!("invalid JSON at {place}: {reason}."))
+    }
+}
+
+struct Stream<R> {
+    input: R,
+    at: Position,
+    dialect: Dialect,
+}
+
+impl<R: BufRead> Stream<R> {
+    /// Calls `item` for each comma-separated item between the next bracket and `close`.
+    fn items(
+        &mut self,
+        close: u8,
+        mut item: impl FnMut(&mut Self) -> Result<(), ImportError>,
+    ) -> Result<(), ImportError> {
+        self.skip();
+        while self.peek()? != Some(close) {
+            item(self)?;
+            match self.peek()? {
+                Some(b',') => self.skip(),
+                Some(next) if next == close => {}
+                _ => return Err(self.expected(&format!("`,` or `{}`", char::from(close)))),
+            }
+        }
+        self.skip();
+        Ok(())
+    }
+
+    fn record(&mut self, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+        let (start, bytes) = self.value()?;
+        let Object(fields) = serde_json::from_str(utf8(&bytes, start.line)?).map_err(|error| start.error(&error))?;
+        fields.emit(start.line, self.dialect, sink)
+    }
+
+    fn response_field(&mut self, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+        let (_, name) = self.value()?;
+        if !name.starts_with(b"\"") || self.peek()? != Some(b':') {
+            return Err(self.expected("a field name and `:`"));
+        }
+        self.skip();
+        if name == b"\"kvs\"" && self.peek()? == Some(b'[') {
+            return self.items(b']', |stream| stream.record(sink));
+        }
+        let (start, value) = self.value()?;
+        if name == b"\"more\"" && value == b"true" {
+            let message =
+                "The response was cut off by a limit (\"more\": true), so the range has more keys than the file.";
+            sink.warn(ParseWarningKind::Incomplete, None, message);
+        }
+        parse(utf8(&value, start.line)?).map_err(|error| start.error(&error))
+    }
+
+    /// Skips whitespace and returns the next byte.
+    fn peek(&mut self) -> Result<Option<u8>, ImportError> {
+        loop {
+            let bytes = self.input.fill_buf()?;
+            let spaces = bytes.len() - bytes.trim_ascii_start().len();
+            if spaces == 0 {
+                return Ok(bytes.first().copied());
+            }
+            self.at = self.at.after(&bytes[..spaces]);
+            self.input.consume(spaces);
+        }
+    }
+
+    /// Skips the byte that `peek` returned.
+    fn skip(&mut self) {
+        self.input.consume(1);
+        self.at.column += 1;
+    }
+
+    /// Returns the next value unparsed, with its position.
+    fn value(&mut self) -> Result<(Position, Vec<u8>), ImportError> {
+        self.peek()?;
+        let (start, mut text, mut end) = (self.at, Vec::new(), End::default());
+        loop {
+            let bytes = self.input.fill_buf()?;
+            let (length, ended) = end.find(bytes);
+            text.extend_from_slice(&bytes[..length]);
+            self.input.consume(length);
+            if text.len() as u64 > DOCUMENT_MAX {
+                // A missing quote or bracket makes the rest of the file look like one record.
+                return Err(match parse(&String::from_utf8_lossy(&text)) {
+                    Err(error) if !error.is_eof() => start.error(&error),
+                    _ => ImportError::at(start.line, format!("the record is larger than {} MiB.", DOCUMENT_MAX >> 20)),
+                });
+            }
+            if ended || length == 0 {
+                break;
+            }
+        }
+        if text.is_empty() {
+            return Err(self.expected("a value"));
+        }
+        self.at = start.after(&text);
+        Ok((start, text))
+    }
+
+    fn expected(&self, what: &str) -> ImportError {
+        ImportError::at(self.at.line, format!("invalid JSON at column {}: expected {what}.", self.at.column + 1))
+    }
+}
+
+/// The content of a JSON value. Anything but a string or null keeps its spelling, so `1.10` stays `1.10`.
+pub(super) fn content(json: &str) -> Result<String, serde_json::Error> {
+    match json {
+        "null" => Ok(String::new()),
+        _ if json.starts_with('"') => serde_json::from_str(json),
+        _ => Ok(json.to_owned()),
+    }
+}
+
+#[derive(Default)]
+struct Object(Fields);
+
+impl<'de> Deserialize<'de> for Object {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Object {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a record")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
+            self.0.set(name.as_bytes(), content(value.get()).map_err(A::Error::custom)?.into_bytes());
+        }
+        Ok(self)
+    }
+}
+
+/// Finds the end of a value that arrives in chunks.
+#[derive(Default)]
+struct End {
+    depth: usize,
+    string: bool,
+    escaped: bool,
+}
+
+impl End {
+    /// How many of these bytes belong to the value, and whether it ends with them.
+    fn find(&mut self, bytes: &[u8]) -> (usize, bool) {
+        for (at, byte) in bytes.iter().enumerate() {
+            if self.string {
+                match byte {
+                    _ if self.escaped => self.escaped = false,
+                    b'\\' => self.escaped = true,
+                    b'"' => {
+                        self.string = false;
+                        if self.depth == 0 {
+                            return (at + 1, true);
+                        }
+                    }
+                    _ => {}
+                }
+                continue;
+            }
+            match byte {
+                b'"' => self.string = true,
+                b'{' | b'[' => self.depth += 1,
+                b'}' | b']' if self.depth == 1 => return (at + 1, true),
+                b'}' | b']' if self.depth > 1 => self.depth -= 1,
+                // A number or a literal ends at the next delimiter.
+                b'}' | b']' | b',' | b':' if self.depth == 0 => return (at, true),
+                _ if self.depth == 0 && byte.is_ascii_whitespace() => return (at, true),
+                _ => {}
+            }
+        }
+        (bytes.len(), false)
+    }
+}

@@ -1,0 +1,73 @@
+//! Reads the plain output of `etcdctl get`: a key line, then a value line. Nothing marks a value with several lines, so
+//! every key line is checked for signs that the alternation has slipped.
+
+use super::{ImportError, detect::is_name, read::Sink};
+use quorate_domain::keys::{DOCUMENT_MAX, ParseWarningKind};
+use std::io::{BufRead, Read as _};
+
+const ADVICE: &str = "Plain etcdctl output is ambiguous if a value contains a line break. Use etcdctl get -w json.";
+
+pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    let mut lines = Lines { input, number: 0, crlf: false };
+    let mut previous: Option<Vec<u8>> = None;
+    let (mut paths, mut only_paths) = (false, true);
+    while let Some(key) = lines.next()? {
+        let line = lines.number;
+        let ambiguous = |reason: &str| ImportError::at(line, format!("{reason}. {ADVICE}"));
+        if key.is_empty() {
+            while let Some(rest) = lines.next()? {
+                if !rest.is_empty() {
+                    return Err(ambiguous("expected a key but found an empty line"));
+                }
+            }
+            break;
+        }
+        let value = lines.next()?.ok_or_else(|| ambiguous("the last key has no value line"))?;
+        paths |= previous.is_none() && key.starts_with(b"/");
+        only_paths &= value.starts_with(b"/");
+        let sorted = previous.as_ref().is_none_or(|previous| *previous < key);
+        // Encoded keys and values have no line breaks.
+        if sink.report.decode.is_none() {
+            let plausible =
+                if paths { key.starts_with(b"/") } else { sorted && is_name(&String::from_utf8_lossy(&key)) };
+            if !plausible && sink.report.detected {
+                return Err(ambiguous("expected a key, but the line may continue the previous value"));
+            }
+            if !plausible || !sorted {
+                let message = format!("the line was read as a key but may continue the previous value. {ADVICE}");
+                sink.warn(ParseWarningKind::Ambiguous, Some(line), &message);
+            }
+        }
+        previous = Some(key.clone());
+        sink.pair(line, key, value)?;
+    }
+    if previous.is_some() && sink.report.detected && sink.report.decode.is_none() && (only_paths || !paths) {
+        let message = "The lines were read as alternating keys and values, but the file may be a plain list.";
+        sink.warn(ParseWarningKind::Ambiguous, None, message);
+    }
+    Ok(())
+}
+
+struct Lines<R> {
+    input: R,
+    number: u64,
+    /// The first line decides, because a value in a file with LF line ends can end with a carriage return.
+    crlf: bool,
+}
+
+impl<R: BufRead> Lines<R> {
+    fn next(&mut self) -> Result<Option<Vec<u8>>, ImportError> {
+        let mut line = Vec::new();
+        if self.input.by_ref().take(DOCUMENT_MAX + 1).read_until(b'\n', &mut line)? == 0 {
+            return Ok(None);
+        }
+        self.number += 1;
+        if line.len() as u64 > DOCUMENT_MAX {
+            return Err(ImportError::at(self.number, format!("the line is longer than {} MiB.", DOCUMENT_MAX >> 20)));
+        }
+        self.crlf |= self.number == 1 && line.ends_with(b"\r\n");
+        line.pop_if(|last| *last == b'\n');
+        line.pop_if(|last| self.crlf && *last == b'\r');
+        Ok(Some(line))
+    }
+}

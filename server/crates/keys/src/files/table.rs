@@ -1,0 +1,158 @@
+//! Reads CSV and TSV as spreadsheets save them.
+
+use super::{ImportError, detect::is_name, input::line_breaks, read::Sink};
+use csv::{ByteRecord, ReaderBuilder, Terminator};
+use quorate_domain::keys::{ImportFormat, ParseWarningKind};
+use std::io::Read;
+
+pub(super) const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+/// The header must be among this many rows.
+const SAMPLE_ROWS: usize = 20;
+/// The parser needs 8 bytes per cell, so a row of only delimiters takes 8 times this size.
+const ROW_MAX: u64 = 16 << 20;
+/// A row that is appended to the file. The parser accepts an unclosed quote, which then swallows this row.
+const END: u8 = 0;
+
+/// Where the keys and values of a table are.
+pub(super) struct Layout {
+    delimiter: u8,
+    /// The index of the header among the rows that are not blank.
+    header: Option<usize>,
+    key: usize,
+    value: usize,
+    width: usize,
+    /// The header has spaces next to its delimiters, so the spaces around values are padding too.
+    padded: bool,
+}
+
+impl Layout {
+    /// Finds a header that names the key and value columns, or else a table with two columns.
+    pub fn find(head: &str, delimiters: &[u8]) -> Option<Self> {
+        let samples: Vec<(u8, Vec<ByteRecord>)> = delimiters
+            .iter()
+            .map(|&delimiter| {
+                let rows = parser(head.as_bytes(), delimiter, terminator(head)).into_byte_records().flatten();
+                (delimiter, rows.filter(|row| !is_blank(row)).take(SAMPLE_ROWS).collect())
+            })
+            .collect();
+        let named = samples.iter().find_map(|(delimiter, rows)| Self::with_header(*delimiter, rows));
+        named.or_else(|| samples.iter().find_map(|(delimiter, rows)| Self::with_two_columns(*delimiter, rows)))
+    }
+
+    fn with_header(delimiter: u8, rows: &[ByteRecord]) -> Option<Self> {
+        // Below a path, an assignment or a YAML block indicator, such a row is part of a value in another format.
+        let above_data = rows.iter().take_while(|row| {
+            let first = String::from_utf8_lossy(&row[0]);
+            !first.starts_with('/')
+                && !first.contains(": |")
+                && !first.split_once('=').is_some_and(|(name, _)| is_name(name))
+        });
+        above_data.enumerate().filter(|(_, row)| !row[0].contains(&b':')).find_map(|(index, row)| {
+            let column =
+                |name: &str| row.iter().position(|cell| cell.trim_ascii().eq_ignore_ascii_case(name.as_bytes()));
+            let key = ["key", "keys", "path", "name"].into_iter().find_map(column)?;
+            let value = ["value", "values", "val"].into_iter().find_map(column)?;
+            let padded = row[value].trim_ascii().len() < row[value].len();
+            Some(Self { delimiter, header: Some(index), key, value, width: row.len(), padded })
+        })
+    }
+
+    fn with_two_columns(delimiter: u8, rows: &[ByteRecord]) -> Option<Self> {
+        let is_path = |index: usize| rows.get(index).is_some_and(|row| row[0].starts_with(b"/"));
+        let header = (!is_path(0) && is_path(1)).then_some(0);
+        let first_key = String::from_utf8_lossy(&rows.get(usize::from(header.is_some()))?[0]);
+        let is_table =
+            is_name(&first_key) && !first_key.ends_with(':') && rows.iter().take(2).all(|row| row.len() == 2);
+        is_table.then(|| Self { header, ..Self::plain(delimiter) })
+    }
+
+    fn plain(delimiter: u8) -> Self {
+        Self { delimiter, header: None, key: 0, value: 1, width: 2, padded: false }
+    }
+
+    pub fn has_header(&self) -> bool {
+        self.header.is_some()
+    }
+
+    pub fn format(&self) -> ImportFormat {
+        if self.delimiter == b'\t' { ImportFormat::Tsv } else { ImportFormat::Csv }
+    }
+}
+
+pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    let delimiters: &[u8] = if sink.report.format == ImportFormat::Tsv { b"\t" } else { &DELIMITERS };
+    let layout = Layout::find(head, delimiters).unwrap_or_else(|| Layout::plain(delimiters[0]));
+    let (terminator, crlf) = (terminator(head), head.contains("\r\n"));
+    let end = [terminator, END];
+    let mut rows = parser(input.chain(&end[..]).take(ROW_MAX), layout.delimiter, terminator);
+    let (mut row, mut index) = (ByteRecord::new(), 0);
+    while rows.read_byte_record(&mut row).map_err(std::io::Error::from)? && row.as_slice() != [END] {
+        // The parser's own start position is before any blank lines, so count back from the end of the row.
+        let unclosed = row.as_slice().ends_with(&end);
+        let line = match terminator {
+            b'\n' => rows.position().line().saturating_sub(line_breaks(row.as_slice()) + u64::from(!unclosed)).max(1),
+            _ => rows.position().record(),
+        };
+        if unclosed {
+            return Err(ImportError::at(line, "a quoted cell has no closing quote."));
+        }
+        if rows.get_ref().limit() == 0 {
+            return Err(ImportError::at(line, format!("the row is larger than {} MiB.", ROW_MAX >> 20)));
+        }
+        rows.get_mut().set_limit(ROW_MAX);
+        if is_blank(&row) {
+            continue;
+        }
+        index += 1;
+        match layout.header {
+            Some(header) if index <= header => {
+                sink.warn(ParseWarningKind::Ignored, Some(line), "rows above the header were ignored.");
+            }
+            Some(header) if index == header + 1 => {
+                let mut columns = row.iter().enumerate().filter(|(_, name)| !name.trim_ascii().is_empty());
+                if columns.any(|(column, _)| column != layout.key && column != layout.value) {
+                    sink.warn(ParseWarningKind::Ignored, Some(line), "columns other than key and value were ignored.");
+                }
+            }
+            None if index == 1 && !row[0].starts_with(b"/") => {
+                let message = "the first row was read as data. If it is a header, name its columns key and value.";
+                sink.warn(ParseWarningKind::Ambiguous, Some(line), message);
+                emit(&row, line, &layout, crlf, sink)?;
+            }
+            _ => emit(&row, line, &layout, crlf, sink)?,
+        }
+    }
+    Ok(())
+}
+
+fn emit(row: &ByteRecord, line: u64, layout: &Layout, crlf: bool, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    let has_surplus = row.iter().skip(layout.width).any(|cell| !cell.trim_ascii().is_empty());
+    let (Some(key), Some(mut value), false) = (row.get(layout.key), row.get(layout.value), has_surplus) else {
+        let counts = format!("expected {} cells but found {}", layout.width, row.len());
+        return Err(ImportError::at(line, format!("{counts}. Quote cells that contain the delimiter.")));
+    };
+    if layout.padded {
+        value = value.trim_ascii();
+    } else if crlf && layout.value + 1 == row.len() {
+        value = value.strip_suffix(b"\r").unwrap_or(value);
+    }
+    let (key, value) = (sink.text(key.trim_ascii()), sink.text(value));
+    sink.pair(line, key.as_bytes(), value.as_bytes())
+}
+
+fn parser<R: Read>(input: R, delimiter: u8, terminator: u8) -> csv::Reader<R> {
+    let mut builder = ReaderBuilder::new();
+    builder.has_headers(false).flexible(true).delimiter(delimiter).terminator(Terminator::Any(terminator));
+    builder.from_reader(input)
+}
+
+/// Excel's "CSV (Macintosh)" ends rows with a carriage return only.
+fn terminator(head: &str) -> u8 {
+    let first = head.find(['\r', '\n']).map_or("", |at| &head[at..]);
+    if first.starts_with('\r') && !first.trim_start_matches('\r').starts_with('\n') { b'\r' } else { b'\n' }
+}
+
+/// Whether a row is empty or is Excel's `sep=;` hint.
+fn is_blank(row: &ByteRecord) -> bool {
+    matches!(row.as_slice().trim_ascii(), [] | [b's', b'e', b'p', b'='] | [b's', b'e', b'p', b'=', _])
+}

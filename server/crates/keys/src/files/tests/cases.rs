@@ -1,0 +1,94 @@
+//! The files in `tests/cases`, which release 0.1.0 garbled or refused.
+
+use super::*;
+use std::{collections::BTreeMap, fs, path::PathBuf};
+
+fn directory() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/cases")
+}
+
+fn case(name: &str) -> Vec<u8> {
+    fs::read(directory().join(name)).unwrap()
+}
+
+/// The same text as other programs save it.
+fn encodings(file: &[u8]) -> Vec<Vec<u8>> {
+    let mut all = vec![file.to_vec()];
+    if let Ok(text) = std::str::from_utf8(file) {
+        let crlf = text.replace("\r\n", "\n").replace('\n', "\r\n");
+        let marked = format!("\u{feff}{crlf}");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        all.extend([gzip(&utf16), utf16[2..].to_vec(), utf16]);
+        all.push(marked.encode_utf16().flat_map(u16::to_be_bytes).collect());
+        all.extend([gzip(file), crlf.into_bytes(), marked.into_bytes()]);
+    }
+    all
+}
+
+#[test]
+fn files_give_the_expected_keys_in_every_encoding_with_or_without_their_name() {
+    let mut checked = 0;
+    for entry in fs::read_dir(directory()).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        let expected = format!("{}.expected.json", name.split('.').next().unwrap());
+        if name == expected || !directory().join(&expected).exists() {
+            continue;
+        }
+        let expected: BTreeMap<String, String> = serde_json::from_slice(&case(&expected)).unwrap();
+        for (number, file) in encodings(&case(&name)).iter().enumerate() {
+            for hint in [name.as_str(), ""] {
+                let (records, report) =
+                    parse(file, hint, AUTO).unwrap_or_else(|error| panic!("{name} {number}: {error}"));
+                let pair = |record: Record| (record.key.to_string(), String::from_utf8(record.value).unwrap());
+                let found: BTreeMap<_, _> = records.into_iter().map(pair).collect();
+                assert_eq!((&found, report.warnings), (&expected, Vec::new()), "{name} {number}");
+            }
+        }
+        checked += 1;
+    }
+    assert_eq!(checked, 15);
+}
+
+#[test]
+fn ambiguous_and_unsupported_files_are_refused_with_the_cause() {
+    for name in ["etcdctl-multiline.txt", "etcdctl-echo.txt"] {
+        assert_refused(case(name), "ambiguous if a value contains a line break. Use etcdctl get -w json");
+    }
+    assert_refused(case("etcdctl-fields.txt"), "etcdctl get -w fields");
+    assert_refused(case("fenced.yaml"), "Markdown code fence");
+}
+
+#[test]
+fn files_without_values_cause_a_warning() {
+    let (pairs, warning) = ([("/app/host", ""), ("/app/port", "")], [ParseWarningKind::NoValues]);
+    assert_reads(case("etcdctl-keys-only.txt"), AUTO, ImportFormat::EtcdctlSimple, &pairs, &warning);
+    assert_reads(case("etcdctl-keys-only-json.json"), AUTO, ImportFormat::Etcdctl, &pairs, &warning);
+}
+
+#[test]
+fn hex_is_decoded_and_reported() {
+    for name in ["etcdctl-hex.txt", "workbench.txt"] {
+        assert_reads(case(name), AUTO, ImportFormat::EtcdctlSimple, APP, &[]);
+        assert_eq!(parse(&case(name), name, AUTO).unwrap().1.decode, Some(ImportDecoding::Hex));
+    }
+}
+
+#[test]
+fn base64_causes_a_warning_and_can_be_decoded() {
+    let (file, encoded) = (case("jq-key-value.ndjson"), [("L2FwcC9ob3N0", "ZGIx"), ("L2FwcC9wb3J0", "NTQzMg==")]);
+    assert_reads(&file, AUTO, ImportFormat::Ndjson, &encoded, &[ParseWarningKind::Base64]);
+    assert_reads(&file, ImportOptions { decode: Some(ImportDecoding::Base64), ..AUTO }, ImportFormat::Ndjson, APP, &[]);
+    let values = ImportOptions { decode: Some(ImportDecoding::Base64Values), ..AUTO };
+    assert_reads("/app/host: ZGIx\n/app/port: NTQzMg==\n", values, ImportFormat::Yaml, APP, &[]);
+}
+
+#[test]
+fn backslashes_cause_a_warning_and_can_be_read_literally() {
+    for (name, unescaped, literal) in [
+        ("backslash-n.ndjson", "/paths/C:\temp\new", r"/paths/C:\temp\new"),
+        ("backslash-x.ndjson", "/builds/wind", r"/builds/win\x64"),
+    ] {
+        assert_reads(case(name), AUTO, ImportFormat::Ndjson, &[(unescaped, "1")], &[ParseWarningKind::Backslash]);
+        assert_reads(case(name), LITERAL, ImportFormat::Ndjson, &[(literal, "1")], &[]);
+    }
+}

@@ -1,0 +1,54 @@
+//! Small files that would expand to gigabytes, and input without an end.
+
+use super::*;
+use std::io::Read as _;
+
+const EXPANDS: &str = "expand the file beyond the size limit";
+
+#[test]
+fn aliases_of_a_large_value_are_refused_early() {
+    let aliases: String = (0..3000).map(|n| format!("- key: /k{n}\n  value: *v\n")).collect();
+    let file = format!("- key: /a\n  value: &v {}\n{aliases}", "x".repeat(1_000_000));
+    let mut emitted = 0;
+    let error = read(file.as_bytes(), "", AUTO, |_| {
+        emitted += 1;
+        Ok(())
+    });
+    assert!(error.unwrap_err().message.contains(EXPANDS));
+    assert!(emitted < 40, "{emitted} MB were expanded");
+}
+
+#[test]
+fn nested_aliases_are_refused() {
+    let levels = |count: usize, node: &str| {
+        let level = |n: usize| format!("a{n}: &a{n} {}\n", node.replace('*', &format!("*a{}", n - 1)));
+        format!("a0: &a0 {{}}\n{}", (1..count).map(level).collect::<String>())
+    };
+    assert_refused(levels(20, "[*, *, *, *, *, *, *, *, *]"), EXPANDS);
+    assert_refused(levels(20, "{<<: [*, *, *, *, *, *, *, *, *]}"), EXPANDS);
+    assert_refused(levels(10_000, "[*]"), "levels deep");
+    assert_refused("a: &a [*a]\n", "the alias is recursive");
+}
+
+#[test]
+fn deep_nesting_and_repeated_prefixes_are_refused() {
+    assert_refused(format!("{}1{}", "{\"a\":".repeat(50_000), "}".repeat(50_000)), "levels deep");
+    assert_refused(format!("a: {}", "[".repeat(50_000)), "recursion limit");
+    assert_refused(format!("{{\"{}\":[{}0]}}", "k".repeat(4000), "0,".repeat(100_000)), EXPANDS);
+    assert_refused(format!("{{\"{}\":[0]}}", "k".repeat(5000)), "the key is longer");
+}
+
+#[test]
+fn a_gzip_bomb_is_refused() {
+    let member = gzip(&vec![b' '; 1 << 20]);
+    assert_refused([gzip(b"[{\"key\":\"/a\",\"value\":\"1\"}"), member.repeat(2000)].concat(), "200 times its size");
+}
+
+#[test]
+fn an_endless_record_is_refused_in_every_format() {
+    for format in ImportFormat::ALL {
+        let endless = b"\"".chain(io::repeat(b'x'));
+        let message = read(endless, "", format.into(), |_| Ok(())).unwrap_err().message;
+        assert!(message.contains(" MiB"), "{format:?}: {message}");
+    }
+}

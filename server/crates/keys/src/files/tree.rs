@@ -1,0 +1,150 @@
+//! A JSON or YAML document in memory, and how its nested maps become keys.
+
+use super::{
+    ImportError,
+    input::{expansion_limit, line_breaks},
+    json::{Position, content},
+    read::Sink,
+};
+use crate::forms::json::{Token, parse, tokens};
+use quorate_domain::keys::{KEY_MAX, ParseWarningKind};
+use std::{borrow::Cow, rc::Rc};
+
+/// Bounds recursion, including the recursion that drops a tree.
+pub(super) const DEPTH_MAX: usize = 64;
+/// Bounds the memory of a tree to about 300 MB. A flat map needs two nodes per key.
+const NODES_MAX: usize = 2_500_000;
+/// How much aliases and repeated key prefixes may enlarge a document.
+const RATIO: u64 = 16;
+
+/// A node. YAML aliases share nodes instead of copying them.
+pub(super) struct Node<'a> {
+    pub line: u64,
+    pub content: Content<'a>,
+}
+
+pub(super) enum Content<'a> {
+    Scalar(Cow<'a, [u8]>),
+    /// YAML's null, with its spelling. It is empty as a value, but `null` is a valid name.
+    Null(Cow<'a, [u8]>),
+    List(Vec<Rc<Node<'a>>>),
+    Map(Vec<(Rc<Node<'a>>, Rc<Node<'a>>)>),
+}
+
+impl Node<'_> {
+    /// The node as the name of a key or field.
+    pub fn name(&self) -> Result<&[u8], ImportError> {
+        match &self.content {
+            Content::Scalar(text) | Content::Null(text) => Ok(text),
+            _ => Err(ImportError::at(self.line, "a key cannot be a list or a map.")),
+        }
+    }
+
+    /// The node as a value, unless it has children.
+    pub fn value(&self) -> Option<&[u8]> {
+        match &self.content {
+            Content::Scalar(text) => Some(text),
+            Content::Null(_) => Some(b""),
+            Content::List(items) => items.is_empty().then_some(b"[]".as_slice()),
+            Content::Map(entries) => entries.is_empty().then_some(b"{}".as_slice()),
+        }
+    }
+}
+
+/// The size to which a document may expand.
+pub(super) fn size_limit(text: &str) -> u64 {
+    expansion_limit(text.len() as u64, RATIO)
+}
+
+/// Checks the number of nodes in memory and the depth of the newest node.
+pub(super) fn check_limits(line: u64, nodes: usize, depth: usize) -> Result<(), ImportError> {
+    if depth > DEPTH_MAX {
+        return Err(ImportError::at(line, format!("the document is nested more than {DEPTH_MAX} levels deep.")));
+    }
+    if nodes > NODES_MAX {
+        return Err(ImportError::at(line, "the document has too many entries. Split it, or use NDJSON or CSV."));
+    }
+    Ok(())
+}
+
+/// Emits the entries of a map. A flat map keeps its names. In a nested map, every key is a path that begins with `/`.
+pub(super) fn flatten(entries: &[(Rc<Node<'_>>, Rc<Node<'_>>)], sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    let nested = entries.iter().any(|(_, node)| node.value().is_none());
+    for (name, node) in entries {
+        match node.value() {
+            Some(value) if !nested => sink.pair(name.line, name.name()?, value)?,
+            _ => {
+                // The author of an absolute path probably meant the structure below it to be one value.
+                if name.name()?.starts_with(b"/") && node.value().is_none() {
+                    let message = "a nested value became separate keys. To store it in one key, write it as a string.";
+                    sink.warn(ParseWarningKind::Flattened, Some(name.line), message);
+                }
+                descend(b"", name.name()?, name.line, node, sink)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn descend(parent: &[u8], name: &[u8], line: u64, node: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    let path = [parent.strip_suffix(b"/").unwrap_or(parent), name.strip_prefix(b"/").unwrap_or(name)].join(&b'/');
+    if path.len() > KEY_MAX {
+        return Err(ImportError::at(line, format!("the key is longer than {KEY_MAX} bytes.")));
+    }
+    match (&node.content, node.value()) {
+        (Content::Map(entries), None) => {
+            entries.iter().try_for_each(|(name, child)| descend(&path, name.name()?, name.line, child, sink))
+        }
+        (Content::List(items), None) => {
+            let message =
+                "a list became one key per item, numbered from 0. To store it in one key, write it as a string.";
+            sink.warn(ParseWarningKind::Flattened, Some(line), message);
+            let mut items = items.iter().enumerate();
+            items.try_for_each(|(index, item)| descend(&path, index.to_string().as_bytes(), item.line, item, sink))
+        }
+        (_, value) => sink.pair(line, path, value.unwrap_or_default()),
+    }
+}
+
+/// Reads a JSON object as a map of keys.
+pub(super) fn json_map(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    parse(text).map_err(|error| {
+        let line = error.line() as u64;
+        ImportError::at(line, format!("invalid JSON: {error}."))
+    })?;
+    sink.bytes_left = size_limit(text);
+    // The children of each open collection. The first entry receives the root.
+    let mut open: Vec<Vec<Rc<Node<'_>>>> = vec![Vec::new()];
+    let (mut line, mut counted, mut nodes) = (1, 0, 0);
+    for token in tokens(text) {
+        let content = match token {
+            Token::Colon | Token::Comma => continue,
+            Token::Open(_) => {
+                check_limits(line, nodes, open.len())?;
+                open.push(Vec::new());
+                continue;
+            }
+            Token::Close(']') => Content::List(open.pop().unwrap_or_default()),
+            Token::Close(_) => {
+                let mut children = open.pop().unwrap_or_default().into_iter();
+                Content::Map(std::iter::from_fn(|| children.next().zip(children.next())).collect())
+            }
+            Token::Scalar(scalar) => {
+                let offset = scalar.as_ptr().addr() - text.as_ptr().addr();
+                line += line_breaks(&text.as_bytes()[counted..offset]);
+                counted = offset;
+                let scalar = content(scalar).map_err(|error| Position { line, column: 0 }.error(&error))?;
+                Content::Scalar(scalar.into_bytes().into())
+            }
+        };
+        nodes += 1;
+        check_limits(line, nodes, 0)?;
+        if let Some(children) = open.last_mut() {
+            children.push(Rc::new(Node { line, content }));
+        }
+    }
+    match open.concat().first().map(|root| &root.content) {
+        Some(Content::Map(entries)) => flatten(entries, sink),
+        _ => Err(ImportError::at(1, "expected a JSON object that maps keys to values.")),
+    }
+}

@@ -1,0 +1,171 @@
+//! Reads YAML lists of records and YAML maps. An alias is charged at its expanded size but never copied.
+
+use super::{
+    ImportError,
+    fields::{Dialect, Fields, SHAPE},
+    read::{Sink, decode, too_expanded},
+    tree::{self, Content, Node},
+};
+use crate::forms::yaml::{events, reason};
+use granit_parser::{Event, ScalarStyle, Tag};
+use quorate_domain::keys::ImportDecoding;
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
+    rc::Rc,
+};
+
+/// The size charged for a node besides its text, so that aliases of empty nodes are bounded too.
+const NODE_SIZE: u64 = 8;
+
+/// A complete node with its size and height after alias expansion.
+#[derive(Clone)]
+struct Measured<'a> {
+    node: Rc<Node<'a>>,
+    size: u64,
+    height: usize,
+}
+
+/// A collection whose end has not been read.
+struct Open<'a> {
+    line: u64,
+    anchor: usize,
+    is_map: bool,
+    children: Vec<Rc<Node<'a>>>,
+    size: u64,
+    height: usize,
+}
+
+/// Reads all documents in `text`.
+pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    sink.bytes_left = tree::size_limit(text);
+    let mut alias_budget = sink.bytes_left;
+    let mut anchors: HashMap<usize, Measured<'_>> = HashMap::new();
+    let mut open: Vec<Open<'_>> = Vec::new();
+    // Nodes in memory, and those of them that anchors may keep alive.
+    let (mut nodes, mut retained) = (0, 0);
+    let mut has_anchor = false;
+    for event in events(text) {
+        let (event, span) = event.map_err(|error| {
+            let place = error.marker();
+            ImportError::at(
+                place.line() as u64,
+                format!("invalid YAML at column {}: {}.", place.col() + 1, reason(&error)),
+            )
+        })?;
+        let line = span.start.line() as u64;
+        let (anchor, done) = match event {
+            Event::SequenceStart { anchor_id: anchor, .. } | Event::MappingStart { anchor_id: anchor, .. } => {
+                let is_map = matches!(event, Event::MappingStart { .. });
+                open.push(Open { line, anchor, is_map, children: Vec::new(), size: NODE_SIZE, height: 1 });
+                continue;
+            }
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
+                let Some(Open { line, anchor, is_map, children, size, height }) = open.pop() else { continue };
+                let content = if is_map { map(children)? } else { Content::List(children) };
+                (anchor, Measured { node: Rc::new(Node { line, content }), size, height })
+            }
+            Event::Scalar { value, style, anchor_id, tag, .. } => {
+                let size = NODE_SIZE + value.len() as u64;
+                let content = scalar(value, style, tag.as_deref())
+                    .ok_or_else(|| ImportError::at(line, "the !!binary value is not valid base64."))?;
+                (anchor_id, Measured { node: Rc::new(Node { line, content }), size, height: 0 })
+            }
+            Event::Alias { anchor_id, .. } => {
+                let target = anchors.get(&anchor_id).ok_or_else(|| ImportError::at(line, "the alias is recursive."))?;
+                alias_budget = alias_budget.checked_sub(target.size).ok_or_else(|| too_expanded(line))?;
+                (0, target.clone())
+            }
+            _ => continue,
+        };
+        nodes += 1;
+        tree::check_limits(line, nodes, open.len() + done.height)?;
+        if anchor != 0 {
+            anchors.insert(anchor, done.clone());
+            has_anchor = true;
+        }
+        match open.as_mut_slice() {
+            [] => document(&done.node, sink)?,
+            // The items of a top-level list are emitted at once, so a long export needs little memory.
+            [Open { is_map: false, .. }] => record(&done.node, sink)?,
+            [.., parent] => {
+                parent.size += done.size;
+                parent.height = parent.height.max(done.height + 1);
+                parent.children.push(done.node);
+                continue;
+            }
+        }
+        if std::mem::take(&mut has_anchor) {
+            retained = nodes;
+        }
+        nodes = retained;
+    }
+    Ok(())
+}
+
+fn scalar<'a>(text: Cow<'a, str>, style: ScalarStyle, tag: Option<&Tag>) -> Option<Content<'a>> {
+    if tag.is_some_and(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:").is_some_and(|name| name == "binary")) {
+        return decode(ImportDecoding::Base64, text.as_bytes()).map(|bytes| Content::Scalar(bytes.into()));
+    }
+    let untagged_plain = tag.is_none() && matches!(style, ScalarStyle::Plain { .. });
+    let is_null = untagged_plain && matches!(&*text, "~" | "null" | "Null" | "NULL");
+    let bytes = match text {
+        // The parser reports a missing value as `~`.
+        _ if is_null && text == "~" => Cow::default(),
+        Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
+        Cow::Owned(text) => Cow::Owned(text.into_bytes()),
+    };
+    Some(if is_null { Content::Null(bytes) } else { Content::Scalar(bytes) })
+}
+
+/// Pairs names with values and applies merge keys (`<<`). A map's own entries win, then the earlier merged ones.
+fn map(children: Vec<Rc<Node<'_>>>) -> Result<Content<'_>, ImportError> {
+    let (mut entries, mut sources) = (Vec::new(), Vec::new());
+    let mut children = children.into_iter();
+    while let Some((name, value)) = children.next().zip(children.next()) {
+        match &value.content {
+            Content::Map(_) if name.name()? == b"<<" => sources.push(value),
+            Content::List(maps) if name.name()? == b"<<" => sources.extend(maps.iter().cloned()),
+            _ => entries.push((name, value)),
+        }
+    }
+    if sources.is_empty() {
+        return Ok(Content::Map(entries));
+    }
+    let mut names = entries.iter().map(|(name, _)| name.name()).collect::<Result<HashSet<_>, _>>()?;
+    let mut merged = Vec::new();
+    for source in &sources {
+        let Content::Map(inherited) = &source.content else {
+            return Err(ImportError::at(source.line, "only maps can be merged with <<."));
+        };
+        for entry in inherited {
+            if names.insert(entry.0.name()?) {
+                merged.push(entry.clone());
+            }
+        }
+    }
+    entries.extend(merged);
+    Ok(Content::Map(entries))
+}
+
+fn document(root: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    match &root.content {
+        Content::Map(entries) => tree::flatten(entries, sink),
+        Content::List(_) | Content::Null(_) => Ok(()),
+        Content::Scalar(_) => Err(ImportError::at(root.line, "expected a YAML map or a list of records.")),
+    }
+}
+
+fn record(item: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
+    let Content::Map(entries) = &item.content else { return Err(sink.invalid(item.line, SHAPE)) };
+    let mut fields = Fields::default();
+    for (name, node) in entries {
+        let content = match &node.content {
+            Content::Null(spelling) if name.name()? == b"key" => Some(&**spelling),
+            _ => node.value(),
+        };
+        let nested = || sink.invalid(name.line, "a field is a list or a map. Quote it, or use a block scalar (|).");
+        fields.set(name.name()?, content.ok_or_else(nested)?.to_vec());
+    }
+    fields.emit(item.line, Dialect::Quorate, sink)
+}
