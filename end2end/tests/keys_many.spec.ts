@@ -26,6 +26,29 @@ async function run(page: Page, start: string, password: string) {
   await expectOutcome(done, 30_000);
 }
 
+test("the import shows the detected format and lets the user override it", async ({ page, console: server, cluster, expectedTrouble }) => {
+  expectedTrouble.push(...refusal(422, "/keys/files"));
+  await logIn(page, server.logins.admin);
+  await open(page, `/clusters/${cluster.id}/import-keys`);
+  await upload(page, JSON.stringify({ key: btoa("/formats/host"), value: btoa("db1") }));
+  await expect(page.getByText("Format: NDJSON records (detected)")).toBeVisible();
+  const warnings = page.getByRole("group", { name: "Warnings" });
+  await expect(warnings).toContainText("look like base64");
+  await expectAccessible(page);
+  await shotsWideAndNarrow(page, "import-format-warning");
+
+  await page.getByLabel("Decode", { exact: true }).selectOption("base64");
+  await expect(page.getByText("/formats/host")).toBeVisible();
+  await expect(warnings).toBeHidden();
+
+  // A map has the keys "key" and "value", which are not base64.
+  await page.getByLabel("Format", { exact: true }).selectOption("json-map");
+  await expect(page.getByText("Line 1: the key cannot be decoded as base64.")).toBeVisible();
+  await page.getByLabel("Decode", { exact: true }).selectOption("");
+  await expect(page.getByText("Format: JSON map (selected)")).toBeVisible();
+  await expect(page.getByText("2 would be made", { exact: false })).toBeVisible();
+});
+
 test("many keys are imported, exported, deleted, copied and compared", async ({ page, console: server, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/keys/files"), ...refusal(403, "/rpc/start"));
   const flags = ["--unsafe-no-fsync"];
