@@ -172,11 +172,8 @@ async fn a_kept_file_is_taken_away_without_what_is_masked_and_dropped() {
         let download = stage.console.download_key_file(&permit, &file.id, reveal).await.expect("a file");
         let (keys, left_out) = (download.keys.0, download.left_out.0);
         let parts: Vec<Vec<u8>> = download.parts.map(|part| part.expect("whole")).collect().await;
-        let names: Vec<String> = records(&parts.concat())
-            .into_iter()
-            .inspect(|record| assert_eq!(record.line, None, "lines are of the file that was brought"))
-            .map(|record| record.key.to_string())
-            .collect();
+        assert!(!String::from_utf8_lossy(&parts.concat()).contains("\"line\""), "a download has no line numbers");
+        let names: Vec<String> = records(&parts.concat()).into_iter().map(|record| record.key.to_string()).collect();
         (names, keys, left_out)
     };
     assert_eq!(taken(&Actor::cli(), false).await, (vec!["/app/a".into(), "/other/b".into()], 2, 1));

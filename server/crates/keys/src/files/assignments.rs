@@ -99,6 +99,10 @@ pub(super) fn properties(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportEr
         let (name, rest) = line.split_at(separator.ok_or_else(|| ImportError::at(number, "expected name=value."))?);
         let rest = rest.trim_start_matches(SPACE);
         let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(SPACE);
+        if sink.report.detected && value.starts_with('"') && value.ends_with('"') {
+            let message = "quotes are part of the value in a properties file. To remove them, select the format env.";
+            sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
+        }
         let (name, value) = (unescape(name, number, sink)?, unescape(value, number, sink)?);
         sink.pair(number, name, value)?;
     }

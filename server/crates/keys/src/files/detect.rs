@@ -12,7 +12,9 @@ use crate::forms::{
 use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport};
 
 /// Beginnings of files that are often uploaded by mistake, with the message for each.
-const UNSUPPORTED: [(&str, &str); 3] = [
+const UNSUPPORTED: [(&str, &str); 5] = [
+    ("// ", "The file begins with a comment, which JSON does not allow. Remove the comments."),
+    ("/* ", "The file begins with a comment, which JSON does not allow. Remove the comments."),
     ("```", "The file begins with a Markdown code fence. Remove the ``` lines."),
     ("\"ClusterID\" :", "The output of etcdctl get -w fields cannot be imported. Use etcdctl get -w json."),
     ("PK\u{3}\u{4}", "The file is a ZIP archive or a spreadsheet. Extract it, or save the sheet as CSV."),

@@ -14,9 +14,9 @@ pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), Impor
     while let Some(key) = lines.next()? {
         let line = lines.number;
         let ambiguous = |reason: &str| ImportError::at(line, format!("{reason}. {ADVICE}"));
-        if key.is_empty() {
+        if key.trim_ascii().is_empty() {
             while let Some(rest) = lines.next()? {
-                if !rest.is_empty() {
+                if !rest.trim_ascii().is_empty() {
                     return Err(ambiguous("expected a key but found an empty line"));
                 }
             }
@@ -38,6 +38,10 @@ pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), Impor
                 sink.warn(ParseWarningKind::Ambiguous, Some(line), &message);
             }
         }
+        if key.last().is_some_and(u8::is_ascii_whitespace) || value.ends_with(b"\r") {
+            let message = "trailing whitespace or a carriage return was kept. Check the line ends of the file.";
+            sink.warn(ParseWarningKind::Ambiguous, Some(line), message);
+        }
         previous = Some(key.clone());
         sink.pair(line, key, value)?;
     }
@@ -51,7 +55,7 @@ pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), Impor
 struct Lines<R> {
     input: R,
     number: u64,
-    /// The first line decides, because a value in a file with LF line ends can end with a carriage return.
+    /// Only key lines decide, because a value in a file with LF line ends can end with a carriage return.
     crlf: bool,
 }
 
@@ -65,7 +69,9 @@ impl<R: BufRead> Lines<R> {
         if line.len() as u64 > DOCUMENT_MAX {
             return Err(ImportError::at(self.number, format!("the line is longer than {} MiB.", DOCUMENT_MAX >> 20)));
         }
-        self.crlf |= self.number == 1 && line.ends_with(b"\r\n");
+        if self.number % 2 == 1 {
+            self.crlf |= line.ends_with(b"\r\n");
+        }
         line.pop_if(|last| *last == b'\n');
         line.pop_if(|last| self.crlf && *last == b'\r');
         Ok(Some(line))

@@ -11,6 +11,7 @@ fn unknown_files_are_refused() {
     {
         assert_refused(file, "not recognized");
     }
+    assert_refused("// secret\n[]\n", "begins with a comment");
     assert_refused(b"PK\x03\x04secret", "save the sheet as CSV");
 }
 
@@ -134,17 +135,20 @@ fn properties_follow_the_rules_of_java() {
     assert_reads(file, AUTO, Properties, &[("a.b", "1"), ("c", "xy"), ("d e:f", "2"), ("g", "é🔑\\")], &[]);
     assert_reads(r"a.dir=C:\data", AUTO, Properties, &[("a.dir", "C:data")], &[Backslash]);
     assert_reads(r"a.dir=C:\data\", LITERAL, Properties, &[("a.dir", r"C:\data\")], &[]);
+    assert_reads("a.b=\"1\"", AUTO, Properties, &[("a.b", "\"1\"")], &[Ambiguous]);
     assert_refused("a.b=1\nsecret\n", "Line 2: expected name=value");
     assert_eq!(parse(b"a: 1", "app.properties", AUTO).unwrap().1.format, Properties);
 }
 
 #[test]
 fn plain_etcdctl_output_is_not_mistaken_for_the_format_of_its_values() {
-    for value in ["key,value", "a=b", "a: 1", "{\"a\":1}", "x\r"] {
+    for value in ["key,value", "a=b", "a: 1", "{\"a\":1}"] {
         assert_reads(format!("/a\n{value}\n"), AUTO, EtcdctlSimple, &[("/a", value)], &[]);
     }
     assert_reads("/a b,c\n1\n", AUTO, EtcdctlSimple, &[("/a b,c", "1")], &[]);
     assert_reads("/a\n/b\n/c\n/d\n", AUTO, EtcdctlSimple, &[("/a", "/b"), ("/c", "/d")], &[Ambiguous]);
+    assert_reads("/a\nx\r\n", AUTO, EtcdctlSimple, &[("/a", "x\r")], &[Ambiguous]);
+    assert_reads("/app/host\ndb1\n/app/port\r\n5432\r\n \n", AUTO, EtcdctlSimple, APP, &[]);
     assert_reads("foo\nbar\n", AUTO, EtcdctlSimple, &[("foo", "bar")], &[Ambiguous]);
     assert_refused("/a\n1\n/secret\n", "Line 3: the last key has no value line");
 }
