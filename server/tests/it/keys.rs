@@ -5,6 +5,7 @@ mod awkward;
 mod crash;
 mod edits;
 mod files;
+mod formats;
 mod input;
 mod reading;
 mod rights;

@@ -4,6 +4,7 @@
 
 mod bulk;
 mod edit;
+mod format;
 mod key;
 mod line_ending;
 mod rules;
@@ -11,6 +12,7 @@ mod value;
 
 pub use bulk::*;
 pub use edit::*;
+pub use format::*;
 pub use key::{BadEscape, KEY_MAX, Key, hidden};
 pub use line_ending::LineEnding;
 pub use rules::*;

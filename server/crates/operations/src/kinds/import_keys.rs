@@ -12,6 +12,7 @@ use quorate_domain::{
     cluster::ClusterRecord,
     keys::{ImportKeysParams, ImportMode},
     operation::OperationKind,
+    plan::{Check, Verdict},
     wide::Wide,
 };
 
@@ -28,7 +29,12 @@ pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Res
     let target = ClusterTarget::from(&record);
     let file = Origin::File(params.file.clone());
     let told = forecast_at(planner, &target, &file, params.mode, &mut params.revision).await;
-    compose(&record, &params, told)
+    let mut plan = compose(&record, &params, told)?;
+    if let Some(report) = kept.file.parsed {
+        plan.checks.push(Check::new("format", "", Verdict::Pass, report.summary(), ""));
+        plan.warnings.splice(..0, report.warnings.into_iter().map(|warning| warning.message));
+    }
+    Ok(plan)
 }
 
 fn compose(
