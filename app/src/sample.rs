@@ -1,21 +1,20 @@
 //! Values for unit tests of this crate. Invariant: compiled for tests only.
 
 use quorate_domain::{
-    ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, ScheduleId, SnapshotId, Timestamp,
-    UserId, VaultId,
-    approval::{ApprovalRequest, ApprovalState},
-    cluster::{ClusterView, MemberRole, MemberStatus, MemberView, Reach, Reachability, Scheme},
+    ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, ScheduleId, Timestamp, UserId,
+    VaultId,
+    approval::ApprovalRequest,
+    cluster::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
     fleet::{ClusterNotes, Maintenance},
-    host::{Contact, Elevation, HostSummary, Trust},
+    host::{Contact, HostSummary, Trust},
     host_task::HostTask,
     journal::{JournalLine, LineLevel, MemberJournal},
     keys::{Form, IndexState, Key, KeyChange, KeyEntry, KeyFile, KeyMeta, KeyPage, Source, ValueView},
-    operation::{OperationState, OperationSummary},
+    operation::OperationSummary,
     plan::{Check, DiffChange, DiffLine, EffectView, OperationClass, PlanStep, PlanView, Verdict},
     quorum::Tolerance,
     snapshots::{
-        Content, NewSchedule, OpenedSnapshot, OpeningPhase, Origin, Retention, Schedule, Snapshot, SnapshotState,
-        Vault, VaultPlace,
+        Content, NewSchedule, OpenedSnapshot, OpeningPhase, Origin, Retention, Schedule, Snapshot, Vault, VaultPlace,
     },
     version::Version,
     wide::Wide,

@@ -220,7 +220,7 @@ impl RunSignals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{OperationId, operation::OperationSummary, plan::OperationClass};
+    use quorate_domain::{operation::OperationSummary, plan::OperationClass};
     use {LogKind as K, OperationState as O, StepState as S};
 
     fn summary(state: O, at: i64) -> OperationSummary {

@@ -30,7 +30,6 @@ use quorate_domain::{
     Action, ClusterId, HostId, Timestamp,
     cluster::{ClusterView, HealthLevel, Reachability},
     fleet::{Filter, SavedFilter, searched},
-    live::LiveMessage,
 };
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 

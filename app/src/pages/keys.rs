@@ -70,7 +70,6 @@ use many::Many;
 use quorate_domain::{
     ClusterId,
     keys::{EditAnswer, EditOutcome, Key},
-    live::LiveMessage,
 };
 use std::sync::Arc;
 use tree::{Move, Row, Step, Tree, What};

@@ -28,7 +28,6 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, ClusterId, OperationId, Role,
-    live::LiveMessage,
     operation::{Choice, OperationDetail, OperationKind, OperationState},
     plan::PlanView,
 };

@@ -121,21 +121,23 @@ fn failed(error: &(dyn std::error::Error + 'static)) -> Error {
 impl SessionStore for Sessions {
     async fn create(&self, record: &mut Record) -> Result<()> {
         // 128 random bits do not collide; a row that is there all the same makes the insert fail.
-        self.0.create_session(&self.row(record)?).await.map_err(|error| failed(&error))
+        self.0.auth.create_session(&self.row(record)?).await.map_err(|error| failed(&error))
     }
 
     async fn save(&self, record: &Record) -> Result<()> {
-        self.0.update_session(&self.row(record)?).await.map_err(|error| failed(&error))
+        self.0.auth.update_session(&self.row(record)?).await.map_err(|error| failed(&error))
     }
 
     async fn load(&self, id: &Id) -> Result<Option<Record>> {
-        let Some(row) = self.0.session(&row_id(id)).await.map_err(|error| failed(&error))? else { return Ok(None) };
+        let Some(row) = self.0.auth.session(&row_id(id)).await.map_err(|error| failed(&error))? else {
+            return Ok(None);
+        };
         let data = serde_json::from_slice(&row.data).map_err(|error| Error::Decode(error.to_string()))?;
         Ok(Some(Record { id: *id, data, expiry_date: moment(row.expires_at) }))
     }
 
     async fn delete(&self, id: &Id) -> Result<()> {
-        self.0.delete_session(&row_id(id)).await.map_err(|error| failed(&error))
+        self.0.auth.delete_session(&row_id(id)).await.map_err(|error| failed(&error))
     }
 }
 

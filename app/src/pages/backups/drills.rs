@@ -110,7 +110,7 @@ pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, SnapshotId, Timestamp, snapshots::Content, wide::Wide};
+    use quorate_domain::{HostId, Timestamp, snapshots::Content, wide::Wide};
 
     #[test]
     fn a_drill_says_how_it_ended_and_how_long_it_took() {

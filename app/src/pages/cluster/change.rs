@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn a_leader_a_follower_and_a_dead_member_are_offered_what_suits_them() {
         let view = sample::view("demo", 3, 2);
-        let all = |first: &[(&'static str, bool)], others: bool| {
+        let all = |first: &[(OperationKind, bool)], others: bool| {
             let every = [OperationKind::RollingRestart, OperationKind::UpdateMemberUrls, OperationKind::RemoveMember]
                 .map(|kind| (kind, others));
             [first, &every].concat()

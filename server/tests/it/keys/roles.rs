@@ -8,8 +8,6 @@ use quorate_domain::{
     host::{EtcdFacts, HostFacts, PortInUse},
     host_history::HostEventKind,
     tokens::CreateToken,
-    version::Arch,
-    wide::Wide,
 };
 use quorate_store::NewHostEvent;
 use reqwest::{Method, StatusCode};

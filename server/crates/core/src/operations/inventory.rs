@@ -52,27 +52,27 @@ impl Inventory for ConsoleInventory {
     }
 
     fn patroni_namespaces(&self) -> &[String] {
-        &self.config.patroni_namespaces
+        &self.0.config.patroni_namespaces
     }
 
     async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError> {
-        self.store.host(host).await
+        self.0.store.host(host).await
     }
 
     async fn cluster_named(&self, name: &str) -> Result<bool, StoreError> {
-        Ok(self.store.cluster_by_name(name).await?.is_some())
+        Ok(self.0.store.cluster_by_name(name).await?.is_some())
     }
 
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError> {
-        self.store.hosts().await
+        self.0.store.hosts().await
     }
 
     async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
-        self.store.clusters().await
+        self.0.store.clusters().await
     }
 
     async fn worked_on(&self, host: &HostId) -> Result<bool, StoreError> {
-        self.store.worked_on(host).await
+        self.0.store.worked_on(host).await
     }
 
     async fn access(&self, id: &SecretId) -> Result<Access, String> {
@@ -85,14 +85,14 @@ impl Inventory for ConsoleInventory {
 
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
         let record = record(id, new, self.now());
-        let mut tx = self.store.begin().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(words)?;
         tx.insert_cluster(&record).await.map_err(words)?;
         tx.commit().await.map_err(words)?;
         self.0.clusters.watch_cluster(record).map_err(words)
     }
 
     async fn forget_cluster(&self, id: &ClusterId) -> Result<(), String> {
-        let mut tx = self.store.begin().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(words)?;
         tx.take_back_cluster(id).await.map_err(words)?;
         tx.commit().await.map_err(words)?;
         self.0.live().map_err(words)?.forget(id);
@@ -101,12 +101,12 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
-        self.store.cluster(id).await
+        self.0.store.cluster(id).await
     }
 
     async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
         let ClusterUpdate { members, quota, token } = update;
-        let (store, live) = (&self.store, self.0.live().map_err(words)?);
+        let (store, live) = (&self.0.store, self.0.live().map_err(words)?);
         let current = async || {
             store.cluster(id).await.map_err(words)?.ok_or_else(|| format!("Cluster {id} is not in the inventory"))
         };
@@ -140,11 +140,11 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError> {
-        self.store.host_task(id).await
+        self.0.store.host_task(id).await
     }
 
     async fn tokens_before(&self, task: &HostTask) -> Result<Vec<String>, StoreError> {
-        self.store.tokens_before(task).await
+        self.0.store.tokens_before(task).await
     }
 
     async fn leave_host_task(&self, by: &OperationId, cluster: &ClusterId, part: &HostPart) -> Result<(), String> {
@@ -168,7 +168,7 @@ impl Inventory for ConsoleInventory {
             problem: String::new(),
             created_at: self.now(),
         };
-        let mut tx = self.store.begin().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(words)?;
         tx.leave_host_task(&task).await.map_err(words)?;
         tx.commit().await.map_err(words)?;
         self.0.tasks_changed(&task.host).await;
@@ -176,7 +176,7 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn close_host_task(&self, part: &HostPart) -> Result<(), String> {
-        let mut tx = self.store.begin().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(words)?;
         tx.close_host_task(&part.host, &part.data_dir, &part.token).await.map_err(words)?;
         tx.commit().await.map_err(words)?;
         self.0.tasks_changed(&part.host).await;
@@ -184,7 +184,7 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
-        self.store.snapshot(id).await
+        self.0.store.snapshot(id).await
     }
 
     async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), String> {
@@ -213,13 +213,13 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, Wide)>, StoreError> {
-        self.store.revision_marks(cluster).await
+        self.0.store.revision_marks(cluster).await
     }
 
     async fn good_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
         let (cluster, state) = (Some(cluster.clone()), Some(SnapshotState::Good));
         let filter = SnapshotFilter { cluster, state, ..SnapshotFilter::default() };
-        let mut all = self.store.snapshots(&filter, LOOKED_AT).await?;
+        let mut all = self.0.store.snapshots(&filter, LOOKED_AT).await?;
         // How old a file is that somebody brought is not known.
         all.sort_by_key(|snapshot| snapshot.taken_at().is_none());
         all.truncate(OFFERED);
@@ -231,11 +231,11 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn key_file(&self, id: &KeyFileId) -> Result<Option<KeptKeyFile>, String> {
-        self.store.key_file(id, self.now()).await.map_err(words)
+        self.0.store.key_file(id, self.now()).await.map_err(words)
     }
 
     async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, String> {
-        self.store.key_file_part(id, number).await.map_err(words)
+        self.0.store.key_file_part(id, number).await.map_err(words)
     }
 
     async fn begin_key_file(
@@ -257,7 +257,7 @@ impl Inventory for ConsoleInventory {
             until: self.now().plus_millis(KEPT_MILLIS),
             parsed: None,
         };
-        let mut tx = self.store.begin().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(words)?;
         // What is kept is the way back: it is refused before anything is changed, and never once it was begun.
         self.0.keys.make_room(&mut tx, cluster, by.as_str(), 0).await.map_err(|full| {
             let Problem { title, detail, .. } = full.into();
@@ -268,20 +268,20 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), String> {
-        let mut tx = self.store.begin().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(words)?;
         tx.insert_key_file_part(id, number, &text).await.map_err(words)?;
         tx.commit().await.map_err(words)
     }
 
     async fn end_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String> {
         let until = self.now().plus_millis(KEPT_MILLIS);
-        let mut tx = self.store.begin().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(words)?;
         tx.end_key_file(id, parts, size, prefix, until).await.map_err(words)?;
         tx.commit().await.map_err(words)
     }
 
     async fn ssh_keys_before(&self) -> Result<Vec<SshKeyId>, StoreError> {
-        let rows = self.store.ssh_keys().await?.into_iter();
+        let rows = self.0.store.ssh_keys().await?.into_iter();
         Ok(rows.filter(|row| row.own_until.is_some()).map(|row| row.id).collect())
     }
 
@@ -295,7 +295,7 @@ impl Inventory for ConsoleInventory {
     }
 
     fn now(&self) -> Timestamp {
-        self.clock.now()
+        self.0.clock.now()
     }
 
     fn random(&self) -> [u8; 10] {
@@ -303,11 +303,11 @@ impl Inventory for ConsoleInventory {
     }
 
     fn download_url(&self) -> String {
-        self.config.etcd_download_url.clone()
+        self.0.config.etcd_download_url.clone()
     }
 
     fn release_cache(&self) -> PathBuf {
-        self.config.release_cache()
+        self.0.config.release_cache()
     }
 }
 

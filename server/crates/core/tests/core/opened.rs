@@ -10,7 +10,7 @@ use quorate_domain::{
     ClusterId, DrillId, Problem, ProblemKind, Role, Scope, SnapshotId, Timestamp,
     keys::{CompareQuery, DifferenceKind, ImportMode, Key, KeyQuery, KeySearch, PreviewQuery, ValueQuery},
     snapshots::{
-        Content, Drill, NewDrill, OpenedSnapshot, OpeningPhase, Origin, Snapshot, SnapshotState, TakeKeys, VaultPlace,
+        Content, Drill, NewDrill, OpenedSnapshot, OpeningPhase, Snapshot, SnapshotState, TakeKeys, VaultPlace,
     },
     wide::Wide,
 };

@@ -2,10 +2,9 @@
 
 use quorate_core::{Config, Console, clock::Clock};
 use quorate_domain::{
-    ClusterId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord, Reach, Scheme},
+    ClusterId,
+    cluster::{ClusterMemberRecord, ClusterRecord},
     version::Version,
-    wide::Wide,
 };
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::etcd::{EtcdCluster, VERSION, programs_for_console};

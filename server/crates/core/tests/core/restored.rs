@@ -3,16 +3,14 @@
 use crate::console_backups::Desk;
 use quorate_core::{Config, Console, clock::TestClock};
 use quorate_domain::{
-    ApprovalId, ClusterId, HostId, HostTaskId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, UserId,
-    VaultId,
+    ClusterId, HostTaskId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, VaultId,
     approval::{ApprovalRequest, ApprovalState},
-    cluster::{ClusterRecord, Reach, Scheme},
-    host::{Contact, Elevation, HostSummary, Trust},
+    cluster::ClusterRecord,
+    host::HostSummary,
     host_task::HostTask,
     operation::{LogKind, OperationState},
     plan::OperationClass,
-    snapshots::{NewSchedule, Origin, Retention, Schedule, Snapshot, SnapshotState},
-    version::Version,
+    snapshots::{NewSchedule, Retention, Schedule, Snapshot, SnapshotState},
     wide::Wide,
 };
 use quorate_store::{ApprovalRow, CopyStamp, KEY_FILE, MasterKey, NewOperation, SessionRow, Staged, Store};
