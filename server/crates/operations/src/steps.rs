@@ -61,7 +61,7 @@ pub fn begun(token: &str, step: &str) -> (Part, Condition) {
 /// It differs from the console's data directory, so that a console can run on one of its own hosts.
 pub const HOST_DIR: &str = "/var/lib/quorate-host";
 /// The same in version 0.1.0. Stored plans still name it, and it holds what their operations replaced.
-const LEGACY_HOST_DIR: &str = "/var/lib/quorate";
+pub(crate) const LEGACY_HOST_DIR: &str = "/var/lib/quorate";
 
 /// Every place where an earlier operation can have left `path`, which is below [`HOST_DIR`].
 pub fn current_and_legacy(path: &str) -> [String; 2] {

@@ -2,7 +2,10 @@
 //! title or message, so that rewording does not invalidate a review.
 
 use super::{Plan, Step};
-use crate::effect::Effect;
+use crate::{
+    effect::Effect,
+    steps::{HOST_DIR, LEGACY_HOST_DIR},
+};
 use quorate_domain::plan::{EffectView, PlanStep, Question, Verdict};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -37,7 +40,7 @@ impl Plan {
             guard_messages(step).zip(stored).for_each(|(message, stored)| stored.clone_into(message));
         }
         let mut steps = json!(steps);
-        rename_cluster_updates(&mut steps);
+        spell_as_0_1_0(&mut steps);
         self.digest_with(&steps)
     }
 
@@ -70,16 +73,17 @@ fn guard_messages(step: &mut Step) -> impl Iterator<Item = &mut String> {
     })
 }
 
-/// Writes `{"update_cluster": {"token": …}}` as `{"record_token": {"token": …}}`.
-fn rename_cluster_updates(value: &mut Value) {
+/// Writes `{"update_cluster": {"token": …}}` as `{"record_token": {"token": …}}`, and paths on hosts with the old directory.
+fn spell_as_0_1_0(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(rename_cluster_updates),
+        Value::String(text) => *text = text.replace(HOST_DIR, LEGACY_HOST_DIR),
+        Value::Array(items) => items.iter_mut().for_each(spell_as_0_1_0),
         Value::Object(fields) => match fields.remove("update_cluster") {
             Some(update) => {
                 let property = update.as_object().and_then(|update| update.keys().next().cloned());
                 fields.insert(format!("record_{}", property.unwrap_or_default()), update);
             }
-            None => fields.values_mut().for_each(rename_cluster_updates),
+            None => fields.values_mut().for_each(spell_as_0_1_0),
         },
         _ => {}
     }
@@ -107,7 +111,7 @@ mod tests {
     #[test]
     fn a_review_by_release_0_1_0_matches_after_rewording_but_not_after_another_effect() {
         let released = sample_plan();
-        let steps = json!(released.steps).to_string();
+        let steps = json!(released.steps).to_string().replace("/var/lib/quorate-host", "/var/lib/quorate");
         let steps = steps.replace(r#""update_cluster":{"members""#, r#""record_members":{"members""#);
         let steps = steps.replace(r#""update_cluster":{"token""#, r#""record_token":{"token""#);
         let digest = released.digest_with(&serde_json::from_str(&steps).expect("JSON"));
