@@ -1,7 +1,7 @@
 //! Where the UI starts each kind of operation.
 
 use crate::routes;
-use quorate_domain::{Action, ClusterId, keys::Key, operation::OperationKind};
+use quorate_domain::{Action, ClusterId, MemberId, keys::Key, operation::OperationKind};
 
 /// How a kind gets its parameters.
 pub(crate) enum Start {
@@ -43,6 +43,17 @@ pub(crate) fn start(kind: OperationKind) -> (Start, Option<&'static str>) {
         | K::RestoreInPlace
         | K::RestoreNew
         | K::RotateSshKey => (Start::Elsewhere, None),
+    }
+}
+
+/// The page that starts `kind` for one member, or for all.
+pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>) -> String {
+    let member = member.map_or_else(|| "all".to_owned(), |id| id.to_string());
+    match start(kind).0 {
+        Start::Review(_) => format!("/clusters/{id}/change/{}/{member}", kind.name()),
+        Start::MemberForm(segment) => format!("/clusters/{id}/{segment}/{member}"),
+        Start::ClusterForm(path) => path(id),
+        Start::Elsewhere => routes::cluster(id),
     }
 }
 

@@ -1,12 +1,10 @@
 //! Paths of the site, as links are written. Invariant: `lib.rs` has the route table, everything else asks here, so
 //! that a path is spelled in two places at most.
 
-use crate::kinds::{self, Start};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use quorate_domain::{
-    Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, SnapshotId,
+    Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SnapshotId,
     keys::{ImportOptions, Key},
-    operation::OperationKind,
     users::LoginStep,
 };
 use std::borrow::Cow;
@@ -220,17 +218,6 @@ pub(crate) fn rescue(id: &ClusterId) -> String {
 /// The wizard that adds members to a cluster.
 pub(crate) fn add_member(id: &ClusterId) -> String {
     format!("/clusters/{id}/add-member")
-}
-
-/// The wizard of `kind` for a member, or for all.
-pub(crate) fn change(id: &ClusterId, kind: OperationKind, member: Option<MemberId>) -> String {
-    let member = member.map_or_else(|| "all".to_owned(), |id| id.to_string());
-    match kinds::start(kind).0 {
-        Start::Review(_) => format!("/clusters/{id}/change/{}/{member}", kind.name()),
-        Start::MemberForm(segment) => format!("/clusters/{id}/{segment}/{member}"),
-        Start::ClusterForm(path) => path(id),
-        Start::Elsewhere => cluster(id),
-    }
 }
 
 /// The review that brings back what the restore with this token set aside.

@@ -110,7 +110,7 @@ fn of_cluster(rights: &Rights, id: &ClusterId, name: &str) -> Vec<Place> {
         (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),
     ];
     let actions = OperationKind::ALL.iter().filter_map(|&kind| {
-        Some((kinds::permission(kind), kinds::start(kind).1?, ACTION, routes::change(id, kind, None)))
+        Some((kinds::permission(kind), kinds::start(kind).1?, ACTION, kinds::path(id, kind, None)))
     });
     let mine = all.into_iter().chain(actions).filter(|(action, ..)| rights.allows(*action, &scope));
     mine.map(|(_, words, kind, href)| place(format!("{name}: {words}"), kind, href)).collect()

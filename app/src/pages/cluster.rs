@@ -34,6 +34,7 @@ use crate::{
         toast::Toasts,
     },
     data::{Boxed, Data, memo},
+    kinds,
     live::{ClusterSignal, Link, Live, stale_since},
     navigate::Navigator,
     pages::{approvals::waiting, backups::standing, fleet, no_such, operations::operation_rows, path_id, tab_title},
@@ -159,7 +160,7 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
     let columns: &'static [Column] = if guarded { &members::WITH_CHANGE } else { &members::COLUMNS };
     let actions = dangerous.then(|| {
         view! {
-            {link_button(Look::Plain, routes::change(&id, OperationKind::RollingRestart, None), "Rolling restart")}
+            {link_button(Look::Plain, kinds::path(&id, OperationKind::RollingRestart, None), "Rolling restart")}
             {link_button(Look::Plain, routes::shrink(&id), "Shrink…")}
             {link_button(Look::Primary, routes::add_member(&id), "Add members")}
         }
@@ -196,7 +197,7 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
                 <div class="form-actions about-actions">
                     {notes::actions(view.clone())}
                     {two_persons::action(view.clone())}
-                    {dangerous.then(|| link_button(Look::Bare, routes::change(&id, OperationKind::UninstallCluster, None), "Uninstall cluster…"))}
+                    {dangerous.then(|| link_button(Look::Bare, kinds::path(&id, OperationKind::UninstallCluster, None), "Uninstall cluster…"))}
                     <Forget view=view/>
                 </div>
             </section>

@@ -4,8 +4,8 @@
 use crate::{
     components::{button::Look, dialog::Dialog, icon::Icon},
     data::{Boxed, memo},
+    kinds,
     live::ClusterSignal,
-    routes,
     session::Session,
 };
 use leptos::prelude::*;
@@ -108,7 +108,7 @@ fn list(cluster: &ClusterId, member: MemberId, offers: Vec<Offer>) -> AnyView {
         .filter(|offer| session.may_in(Some(cluster), offer.needs))
         .map(|offer| {
             let button = if offer.possible {
-                let href = routes::change(cluster, offer.kind, Some(member));
+                let href = kinds::path(cluster, offer.kind, Some(member));
                 view! { <a class=Look::Plain.class() href=href>{offer.label}</a> }.boxed()
             } else {
                 view! { <span class="offer-not">{Icon::Risk.view()}{offer.label}</span> }.boxed()

@@ -11,6 +11,7 @@ use crate::{
         task::Task,
     },
     data::Boxed,
+    kinds,
     live::ClusterSignal,
     routes, rpc,
     session::Session,
@@ -47,7 +48,7 @@ fn configurations(view: ClusterSignal) -> AnyView {
     Effect::new(move |_| {
         read.try_run(());
     });
-    let repair = routes::change(&id, OperationKind::RepairDrift, None);
+    let repair = kinds::path(&id, OperationKind::RepairDrift, None);
     let settings = routes::cluster_settings(&id);
     let may = Session::get().may_in(Some(&id), Action::RunDangerous);
     let drifted = move || found.with(|f| f.as_ref().is_some_and(|all| all.iter().any(repairable)));

@@ -12,7 +12,7 @@ use crate::{
         time,
     },
     data::{Boxed, memo},
-    format,
+    format, kinds,
     live::{ClusterSignal, Link, Live, Watched},
     routes,
 };
@@ -255,7 +255,7 @@ fn way(remedy: Option<Remedy>, written: &Written, view: &ClusterView) -> (String
     let own = view.members.iter().find(|m| m.name == *written.member);
     match (remedy, own) {
         (Some(Remedy::ReplaceMember), Some(own)) => {
-            (routes::change(&view.id, OperationKind::ReplaceMember, Some(own.id)), "Replace this member")
+            (kinds::path(&view.id, OperationKind::ReplaceMember, Some(own.id)), "Replace this member")
         }
         (Some(Remedy::Configuration), _) => (routes::cluster_config(&view.id), "To the configuration"),
         (Some(Remedy::Host), _) if written.host.is_some() => {
