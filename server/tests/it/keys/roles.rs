@@ -227,7 +227,7 @@ async fn a_role_in_one_cluster_reaches_no_further() {
     ] {
         assert_eq!(keys.status(wide, method, path, body).await, StatusCode::FORBIDDEN, "{path}");
     }
-    let add = json!({"kind": "add_member", "params": {"cluster": keys.cluster, "hosts": [host]}});
+    let add = json!({"kind": "add_member", "params": {"cluster": keys.cluster, "members": [{"host": host}]}});
     assert_eq!(keys.status(wide, Method::POST, "/plans", add).await, StatusCode::FORBIDDEN, "hosts are the console's");
     let restart = json!({"kind": "rolling_restart", "params": {"cluster": keys.cluster}});
     let allowed = keys.status(wide, Method::POST, "/plans", restart).await;

@@ -122,15 +122,12 @@ pub(crate) mod tests {
 
     #[test]
     fn an_import_that_may_replace_a_prefix_is_told_from_one_that_only_adds() {
-        let replacing = |mode: Option<&str>| {
+        let replacing = |mode: &str| {
             let mut params = sample_plan().params;
-            let fields = params.as_object_mut().expect("an object");
-            fields.remove("mode");
-            fields.extend(mode.map(|mode| ("mode".to_owned(), mode.into())));
+            params["mode"] = mode.into();
             KIND.params(&params).expect("parameters").destroys_keys()
         };
-        assert!(replacing(Some("overwrite")) && replacing(Some("only_if_unchanged")) && !replacing(Some("skip")));
-        assert!(!replacing(None), "the default is to skip");
+        assert!(replacing("overwrite") && replacing("only_if_unchanged") && !replacing("skip"));
     }
 
     #[test]

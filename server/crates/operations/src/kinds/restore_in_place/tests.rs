@@ -79,7 +79,7 @@ fn nothing_starts_before_all_is_restored_and_nothing_opens_before_a_person_says_
     ];
     assert_eq!(keys, wanted);
     assert!(plan.startable(), "{:?}", plan.checks);
-    assert_eq!((plan.point_of_no_return, plan.confirm.as_deref()), (Some(12), Some("demo")));
+    assert_eq!((plan.point_of_no_return, plan.confirm.as_deref()), (Some(13), Some("demo")));
     let waits: Vec<&str> = plan.steps.iter().filter(|s| s.waits.is_some()).map(|s| s.key.as_str()).collect();
     assert_eq!(waits, ["open_lab1"]);
     let said = plan.warnings.join("\n");

@@ -16,8 +16,9 @@ fn given_up(step: &Step) -> (Vec<&str>, &str) {
 fn nobody_is_given_up_before_a_person_opened_it_nor_while_they_have_a_quorum() {
     let plan = sample_plan();
     let at = |key: &str| plan.steps.iter().position(|step| step.key == key).expect(key);
-    let acts =
-        |step: &Step| text(&step.lanes).contains("leave_host_task") || text(&step.lanes).contains("update_cluster");
+    let acts = |step: &Step| {
+        text(&step.lanes).contains("leave_host_task") || text(&step.lanes).contains(r#""update_cluster":{"members""#)
+    };
     let acting: Vec<&str> = plan.steps.iter().filter(|step| acts(step)).map(|step| step.key.as_str()).collect();
     assert_eq!(acting, ["fence"]);
     let fence = step(&plan, "fence");
