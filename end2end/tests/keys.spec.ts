@@ -93,7 +93,8 @@ test("an object of Kubernetes is named, and comes out of the console byte for by
   }
 });
 
-test("a value of 1.4 MB is opened, changed and saved, and one that etcd would not take is not sent", async ({ page, console: server, cluster }) => {
+test("a value of 1.4 MB is opened, changed and saved, and etcd rejects a larger one", async ({ page, console: server, cluster, expectedTrouble }) => {
+  expectedTrouble.push(...refusal(422, "/rpc/put_key"));
   const large = "x".repeat(1_400_000);
   const kept = () => server.api.get(`/clusters/${cluster.id}/keys/value?key=/large/a`).then((view: { meta: { size: string } }) => view.meta.size);
   await server.api.call("PUT", `/clusters/${cluster.id}/keys/value`, { key: "/large/a", seen: "0", value: large });
@@ -104,8 +105,10 @@ test("a value of 1.4 MB is opened, changed and saved, and one that etcd would no
     await detail(page).getByRole("button", { name: "Edit" }).click();
     await expect.poll(() => editor(page).evaluate((field) => (field as HTMLTextAreaElement).value.length)).toBe(large.length);
     await editor(page).fill("x".repeat(1_600_000));
-    await expect(detail(page).getByRole("status").filter({ hasText: "not sent" })).toBeVisible();
-    await expect(detail(page).getByRole("button", { name: "Save", exact: true })).toBeDisabled();
+    await expect(detail(page).getByRole("status").filter({ hasText: "unless --max-request-bytes is raised" })).toBeVisible();
+    await detail(page).getByRole("button", { name: "Save", exact: true }).click();
+    await expect(detail(page).getByText(/etcd rejected the request/)).toBeVisible();
+    expect(await kept()).toBe("1400000");
     await editor(page).fill(`${large}y`);
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
     await expect(detail(page).getByRole("button", { name: "Edit" })).toBeVisible();
