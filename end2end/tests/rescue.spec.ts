@@ -23,7 +23,7 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
   for (const host of lost) await labAsync(["kill", host.number]);
   try {
     await expect(page.locator(".cluster-health")).toHaveText(/^No quorum/, { timeout: 60_000 });
-    await expect(page.getByText("Nothing can be written, and nothing be read reliably")).toBeVisible();
+    await expect(page.getByText("The cluster has no quorum, so writes and consistent reads fail")).toBeVisible();
     await shotsWideAndNarrow(page, "no-quorum");
     await page.getByRole("link", { name: "Recover cluster…" }).click();
     await expect(page.getByText("No majority comes back from what is reached")).toBeVisible({ timeout: 120_000 });
