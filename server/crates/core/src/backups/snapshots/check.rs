@@ -63,15 +63,15 @@ impl Backups {
         tx.commit().await?;
         let (service, stop) = (self.clone(), self.stop.clone());
         tokio::spawn(stop.run_until_cancelled_owned(async move {
-            let _held = (checking, reading);
-            if let Err(error) = service.check(&row, &place).await {
+            let _reading = reading;
+            if let Err(error) = service.check(&row, &place, checking).await {
                 tracing::warn!(snapshot = row.name, error = chain(&error), "what came of a check was not kept");
             }
         }));
         self.tell_snapshot(id).await
     }
 
-    async fn check(&self, row: &Snapshot, place: &Place) -> Result<(), CoreError> {
+    async fn check(&self, row: &Snapshot, place: &Place, checking: Checking) -> Result<(), CoreError> {
         let found = look(row, place).await;
         let mut tx = self.store.begin().await?;
         // Whoever deletes it waits; whoever forgets it does not.
@@ -88,6 +88,8 @@ impl Backups {
             }
             Err(error) => tx.fail_snapshot(&row.id, &error.to_string()).await?,
         }
+        // Before the commit, so that a caller who sees the result can start another check.
+        drop(checking);
         tx.commit().await?;
         let now = self.tell_snapshot(&row.id).await?;
         if found.is_ok() {
