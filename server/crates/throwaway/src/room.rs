@@ -179,9 +179,9 @@ fn processes(ours: &dyn Fn(&Path) -> bool) -> Vec<Pid> {
         let pid = entry.file_name().to_str()?.parse::<i32>().ok()?;
         // Those of other users do not tell, and one that has ended has none any more.
         let cwd = fs::read_link(entry.path().join("cwd")).ok()?;
-        let program = fs::read(entry.path().join("cmdline")).ok()?;
-        let name = program.split(|byte| *byte == 0).next()?.rsplit(|byte| *byte == b'/').next()?;
-        (ours(&cwd) && PROGRAMS.contains(&name)).then(|| Pid::from_raw(pid))
+        // Not `cmdline`: it reads as empty while a killed process is still releasing its files.
+        let name = fs::read(entry.path().join("comm")).ok()?;
+        (ours(&cwd) && PROGRAMS.contains(&name.trim_ascii_end())).then(|| Pid::from_raw(pid))
     };
     all.flatten().filter_map(own).collect()
 }
@@ -222,8 +222,11 @@ mod tests {
         // Each waits for a line that never comes.
         let waiting = |program: &Path| {
             let mut command = Command::new(program);
-            command.args(["-c", "read nothing"]).current_dir(room.path()).stdin(Stdio::piped());
-            command.spawn().expect("a shell")
+            command.args(["-c", "echo; read nothing"]).current_dir(room.path());
+            let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a shell");
+            // `spawn` can return before the process has its new name.
+            io::Read::read_exact(child.stdout.as_mut().expect("piped"), &mut [0]).expect("started");
+            child
         };
         let mut shell = waiting(Path::new("sh"));
         assert_eq!(processes(&|cwd| cwd == room.path()), []);
