@@ -1,8 +1,7 @@
 //! Values for unit tests of this crate. Invariant: compiled for tests only.
 
 use quorate_domain::{
-    ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, ScheduleId, Timestamp, UserId,
-    VaultId,
+    ApprovalId, ClusterId, HostId, KeyFileId, MemberId, OperationId, ScheduleId, Timestamp, UserId, VaultId,
     approval::ApprovalRequest,
     cluster::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
     fleet::{ClusterNotes, Maintenance},
@@ -13,9 +12,7 @@ use quorate_domain::{
     operation::OperationSummary,
     plan::{Check, DiffChange, DiffLine, EffectView, OperationClass, PlanStep, PlanView, Verdict},
     quorum::Tolerance,
-    snapshots::{
-        Content, NewSchedule, OpenedSnapshot, OpeningPhase, Origin, Retention, Schedule, Snapshot, Vault, VaultPlace,
-    },
+    snapshots::{Content, NewSchedule, OpenedSnapshot, OpeningPhase, Origin, Retention, Schedule, Snapshot, Vault},
     version::Version,
     wide::Wide,
 };
@@ -64,14 +61,12 @@ pub(crate) fn vault() -> Vault {
     Vault {
         id: VaultId::from_random([5; 10]),
         name: "local".into(),
-        place: VaultPlace::Local { directory: "/srv/vault".into() },
         budget: Some(Wide(10 << 30)),
         used: Wide(8224),
         snapshots: 1,
         recipient: Some("age1example".into()),
-        has_identity: false,
         at: Timestamp(0),
-        problem: String::new(),
+        ..quorate_domain::fixtures::vault()
     }
 }
 
@@ -203,24 +198,7 @@ pub(crate) fn notes(now: Timestamp) -> ClusterNotes {
 
 /// What the removal of the third of three left on its host.
 pub(crate) fn host_task() -> HostTask {
-    HostTask {
-        id: HostTaskId::from_random([1; 10]),
-        host: HostId::from_random([3; 10]),
-        host_name: "lab3".into(),
-        cluster: ClusterId::from_random([4; 10]),
-        cluster_name: "demo".into(),
-        member: "lab3".into(),
-        peer_url: "http://10.77.0.13:2380".into(),
-        data_dir: "/var/lib/etcd".into(),
-        layout: Default::default(),
-        cluster_token: String::new(),
-        token: "tok".into(),
-        left_by: OperationId::from_random([5; 10]),
-        rescued: false,
-        attempt: None,
-        problem: String::new(),
-        created_at: Timestamp(1_700_000_000_000),
-    }
+    HostTask { created_at: Timestamp(1_700_000_000_000), ..quorate_domain::fixtures::host_task() }
 }
 
 fn member(n: u8, answers: bool) -> MemberView {

@@ -283,9 +283,6 @@ impl ClusterView {
     }
 }
 
-/// A cluster's row on the fleet page: the whole view, which the page sorts by health.
-pub type FleetEntry = ClusterView;
-
 /// The kind of a thing that happened to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -5,11 +5,12 @@ use crate::{
     cluster::{ClusterRecord, ClusterView, MemberStatus, Reach, Scheme},
     fleet::ClusterNotes,
     host::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust},
-    ids::{ApprovalId, ClusterId, DrillId, HostId, MemberId, OperationId, SnapshotId, UserId, VaultId},
+    host_task::HostTask,
+    ids::{ApprovalId, ClusterId, DrillId, HostId, HostTaskId, MemberId, OperationId, SnapshotId, UserId, VaultId},
     operation::{OperationState, OperationSummary},
     plan::OperationClass,
     quorum::Tolerance,
-    snapshots::{Drill, Origin, Snapshot, SnapshotState},
+    snapshots::{Drill, Origin, Snapshot, SnapshotState, Vault, VaultPlace},
     time::Timestamp,
     version::{Arch, Version},
     wide::Wide,
@@ -214,5 +215,43 @@ pub fn approval_request() -> ApprovalRequest {
         decided_at: None,
         decision: String::new(),
         operation: None,
+    }
+}
+
+/// A pending cleanup of lab3 after its removal.
+pub fn host_task() -> HostTask {
+    HostTask {
+        id: HostTaskId::from_random([1; 10]),
+        host: HostId::from_random([3; 10]),
+        host_name: "lab3".into(),
+        cluster: ClusterId::from_random([4; 10]),
+        cluster_name: "demo".into(),
+        member: "lab3".into(),
+        peer_url: "http://10.77.0.13:2380".into(),
+        data_dir: "/var/lib/etcd".into(),
+        layout: crate::cluster::Layout::default(),
+        cluster_token: String::new(),
+        token: "tok".into(),
+        left_by: OperationId::from_random([5; 10]),
+        rescued: false,
+        attempt: None,
+        problem: String::new(),
+        created_at: Timestamp(0),
+    }
+}
+
+/// Empty local backup storage without a size limit.
+pub fn vault() -> Vault {
+    Vault {
+        id: VaultId::from_random([1; 10]),
+        name: "disk".into(),
+        place: VaultPlace::Local { directory: "/srv/vault".into() },
+        budget: None,
+        used: Wide(0),
+        snapshots: 0,
+        recipient: None,
+        has_identity: false,
+        at: Timestamp(1),
+        problem: String::new(),
     }
 }

@@ -170,11 +170,6 @@ impl Access {
     pub fn login_alone(&self) -> Self {
         Self { tls: None, certified: None, login: self.login.clone() }
     }
-
-    /// Whether it has a login.
-    pub fn has_login(&self) -> bool {
-        self.login.is_some()
-    }
 }
 
 /// A user of etcd. Has no `Debug`.
@@ -231,7 +226,7 @@ mod tests {
             ..Material::default()
         };
         let access = whole.access().expect("fits");
-        assert!(access.has_tls() && !access.has_login());
+        assert!(access.has_tls() && access.login.is_none());
         let swapped = Material { key: other.key.as_str().into(), ..whole.clone() };
         assert!(refused(&swapped).1.contains("another certificate"));
         assert_eq!(refused(&Material { key: "".into(), ..whole.clone() }).0, "key");

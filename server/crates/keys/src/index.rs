@@ -143,11 +143,6 @@ impl Index {
         self.data -= block.bytes();
     }
 
-    /// Notes how large the value of `key` was when it had this `mod_revision`; nothing if it has another by now.
-    pub fn set_size(&mut self, key: &[u8], mod_revision: u64, size: u64) {
-        self.set_sizes(&[(Key(key.to_vec()), mod_revision, size)]);
-    }
-
     /// The first key and the last one, with what is known of them; none where there are no keys.
     pub(crate) fn ends(&self) -> Option<[(Key, KeyMeta); 2]> {
         let mut walk = Walk::new(self);

@@ -27,6 +27,10 @@ pub mod shell;
 pub mod steps;
 pub mod survivor;
 
+// The engine suite shares a file with the integration tests.
+#[cfg(test)]
+extern crate self as quorate_operations;
+
 pub use context::{EngineEvents, Inventory, Planner};
 pub use engine::Engine;
 pub use error::{OperationError, PlanError};

@@ -221,7 +221,7 @@ pub(crate) mod tests {
     use super::*;
     use quorate_domain::{
         Timestamp, VaultId,
-        snapshots::{Content, Origin, SnapshotState},
+        snapshots::{Content, SnapshotState},
     };
 
     /// A good one of etcd 3.5.16 at revision 1000.
@@ -230,13 +230,9 @@ pub(crate) mod tests {
             id: SnapshotId::from_random([5; 10]),
             vault: VaultId::from_random([6; 10]),
             cluster: Some(ClusterId::from_random([9; 10])),
-            roles_of: None,
-            cluster_name: "demo".into(),
             name: "20261123-181702-demo-etcd-backup.db".into(),
-            state: SnapshotState::Good,
             at: Timestamp(1_795_000_000_000),
             actor: "ada".into(),
-            origin: Origin::Asked,
             member: "lab1".into(),
             etcd_cluster: "7".into(),
             version: Some(Version::new(3, 5, 16)),
@@ -244,15 +240,8 @@ pub(crate) mod tests {
             bytes: Wide(1 << 30),
             expected: Wide(1 << 30),
             sha256: "ab".into(),
-            sealed_by_etcd: Some(true),
             content: Some(Content { keys: Wide(7), digest: "cd".into() }),
-            encrypted: false,
-            locked: false,
-            refused: false,
-            alarms: None,
-            omits_v2_data: false,
-            protected: false,
-            problem: String::new(),
+            ..quorate_domain::fixtures::snapshot()
         }
     }
 

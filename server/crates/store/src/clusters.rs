@@ -9,7 +9,6 @@ use crate::{
 use quorate_domain::{
     ClusterId, HostId, SecretId,
     cluster::{ClusterMemberRecord, ClusterRecord},
-    version::Version,
     wide::Wide,
 };
 use sqlx::sqlite::SqliteRow;
@@ -187,32 +186,14 @@ impl Tx {
         self.end_part(result).await
     }
 
-    /// Notes the quota of the cluster's members, in bytes.
+    /// Sets the quota in bytes and the `initial-cluster-token`. `None` keeps the current value.
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn set_cluster_quota(&mut self, id: &ClusterId, quota: Wide) -> Result<()> {
-        let query = sqlx::query("UPDATE clusters SET quota = ? WHERE id = ?");
-        let query = query.bind(quota.to_string()).bind(id.as_str());
-        self.change(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
-    }
-
-    /// Notes the cluster's `initial-cluster-token`.
-    ///
-    /// # Errors
-    /// `NotFound`.
-    pub async fn set_cluster_token(&mut self, id: &ClusterId, token: &str) -> Result<()> {
-        let query = sqlx::query("UPDATE clusters SET token = ? WHERE id = ?").bind(token).bind(id.as_str());
-        self.change(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
-    }
-
-    /// Notes the version the cluster runs now.
-    ///
-    /// # Errors
-    /// `NotFound`.
-    pub async fn set_cluster_version(&mut self, id: &ClusterId, version: Version) -> Result<()> {
-        let query = sqlx::query("UPDATE clusters SET version = ? WHERE id = ?");
-        let query = query.bind(version.to_string()).bind(id.as_str());
+    pub async fn update_cluster(&mut self, id: &ClusterId, quota: Option<Wide>, token: Option<&str>) -> Result<()> {
+        let query =
+            sqlx::query("UPDATE clusters SET quota = coalesce(?, quota), token = coalesce(?, token) WHERE id = ?");
+        let query = query.bind(quota.map(|quota| quota.to_string())).bind(token).bind(id.as_str());
         self.change(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
     }
 

@@ -281,20 +281,6 @@ impl Tx {
         self.change_operation(id, query).await
     }
 
-    /// Ties an operation to the cluster it made.
-    ///
-    /// # Errors
-    /// `NotFound`; `Claimed` when another unfinished operation works on that cluster.
-    pub async fn set_operation_cluster(&mut self, id: &OperationId, cluster: &ClusterId) -> Result<()> {
-        let row = self.operation(id).await?.ok_or_else(|| StoreError::not_found("operation", id))?;
-        let holder = self.claim_of_cluster(Some(cluster), "").await?;
-        if let Some(by) = holder.filter(|by| by != id && row.state.unfinished()) {
-            return Err(StoreError::Claimed { by, what: format!("cluster {}", row.cluster_name) });
-        }
-        let query = sqlx::query("UPDATE operations SET cluster = ? WHERE id = ?").bind(cluster.as_str());
-        self.change_operation(id, query).await
-    }
-
     /// Writes the cache of the log. Ending frees the claims of hosts by a trigger, that of the cluster by its index.
     async fn set_progress(
         &mut self,

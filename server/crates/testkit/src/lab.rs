@@ -201,11 +201,6 @@ impl Lab {
         self.on("ports", host, &[ports.to_string()]).await;
     }
 
-    /// Limits the host's write operations per second; 0 lifts it.
-    pub async fn slow_disk(&self, host: &LabHost, iops: u32) {
-        self.on("slowdisk", host, &[iops.to_string()]).await;
-    }
-
     /// Undoes partition, unplug and slow.
     pub async fn heal(&self, host: &LabHost) {
         self.on("heal", host, &[]).await;

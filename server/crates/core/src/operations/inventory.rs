@@ -115,11 +115,8 @@ impl Inventory for ConsoleInventory {
         if let Some(members) = members.as_ref().filter(|members| **members != before.members) {
             tx.set_cluster_members(id, members).await.map_err(words)?;
         }
-        if let Some(quota) = quota {
-            tx.set_cluster_quota(id, *quota).await.map_err(words)?;
-        }
-        if let Some(token) = token {
-            tx.set_cluster_token(id, token).await.map_err(words)?;
+        tx.update_cluster(id, *quota, token.as_deref()).await.map_err(words)?;
+        if token.is_some() {
             // A new token means restored data, which the key index would notice only at its next reconnection.
             self.0.keys.forget(id);
         }

@@ -3,7 +3,7 @@
 use crate::console_backups::Desk;
 use quorate_core::{Config, Console, clock::TestClock};
 use quorate_domain::{
-    ClusterId, HostTaskId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, VaultId,
+    ClusterId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, VaultId,
     approval::{ApprovalRequest, ApprovalState},
     cluster::ClusterRecord,
     host::HostSummary,
@@ -120,22 +120,15 @@ async fn rest(store: &Store, vault: &VaultId) {
         ..quorate_domain::fixtures::snapshot()
     };
     let task = HostTask {
-        id: HostTaskId::from_random([1; 10]),
         host: host().id,
-        host_name: "lab3".into(),
         cluster: cluster(9),
         cluster_name: "orders".into(),
-        member: "lab3".into(),
         peer_url: "http://127.0.0.1:2380".into(),
-        data_dir: "/var/lib/etcd".into(),
-        layout: Default::default(),
-        cluster_token: String::new(),
         token: "token".into(),
         left_by: operation(6),
         rescued: true,
-        attempt: None,
-        problem: String::new(),
         created_at: Timestamp(3),
+        ..quorate_domain::fixtures::host_task()
     };
     let session = SessionRow {
         id: "cookie".into(),

@@ -215,9 +215,7 @@ fn blocks_split_as_keys_come_and_join_as_they_go() {
 #[test]
 fn a_size_counts_only_for_the_revision_that_was_read() {
     let (mut index, _) = filled([b"a".to_vec(), b"b".to_vec()]);
-    index.set_size(b"a", 1, 7);
-    index.set_size(b"b", 2, 7);
-    index.set_size(b"c", 1, 7);
+    index.set_sizes(&[(b"a", 1), (b"b", 2), (b"c", 1)].map(|(key, revision)| (Key(key.to_vec()), revision, 7)));
     let size = |key: &[u8]| index.get(key).map(|meta| meta.size);
     assert_eq!((size(b"a"), size(b"b"), size(b"c")), (Some(Some(Wide(7))), Some(None), None));
     let mut search = KeySearch { min_size: Some(Wide(5)), ..KeySearch::default() };

@@ -3,39 +3,30 @@
 
 use super::Engine;
 use crate::{
-    context::{EngineEvents, Inventory, Planner},
-    effect::{ClusterTarget, HostPart, NewCluster, Place, Run, SshKeyWork},
+    context::{EngineEvents, Planner},
+    effect::{Place, Run},
     error::OperationError,
     executor::{Executor, Task, Work},
     plan::Plan,
 };
 use async_trait::async_trait;
 use quorate_domain::{
-    ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
-    cluster::ClusterRecord,
+    ClusterId, HostId, OperationId,
     host::{HostSummary, Trust},
-    host_task::HostTask,
-    keys::Key,
     operation::{Choice, LogEntry, LogKind, OperationState, OutputLine, Progress},
-    snapshots::{Content, Snapshot},
-    wide::Wide,
 };
-use quorate_etcd::Access;
-use quorate_remote::{ConsoleKey, HostPool, Target};
-use quorate_store::{KeptKeyFile, Store, StoreError};
-use secrecy::SecretString;
+use quorate_remote::{ConsoleKey, HostPool};
+use quorate_store::Store;
 use std::{
     collections::BTreeSet,
-    path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU8, Ordering},
-    },
+    sync::{Arc, Mutex},
 };
 use tokio::sync::Notify;
 
 mod cancel;
 mod database;
+#[path = "../../tests/lab/inventory.rs"]
+mod inventory;
 mod stop;
 
 /// What the hands have done and not taken back: (step, place).
@@ -104,128 +95,6 @@ impl Executor for NotingHands {
     async fn diagnose(&self, _task: &Task, _place: &Place, _commands: &[Run]) {}
 }
 
-struct TestInventory(AtomicU8);
-
-#[async_trait]
-impl Inventory for TestInventory {
-    async fn target(&self, _host: &HostId) -> Result<Target, String> {
-        Err("the suite reaches no host".into())
-    }
-    async fn host(&self, _host: &HostId) -> Result<Option<HostSummary>, StoreError> {
-        Ok(None)
-    }
-    async fn cluster_named(&self, _name: &str) -> Result<bool, StoreError> {
-        Ok(false)
-    }
-    async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn worked_on(&self, _host: &HostId) -> Result<bool, StoreError> {
-        Ok(false)
-    }
-    async fn access(&self, _id: &SecretId) -> Result<Access, String> {
-        Err("the suite keeps no secrets".into())
-    }
-    fn key_changed(&self, _host: &HostId) {}
-    async fn register_cluster(&self, _id: &ClusterId, _new: &NewCluster) -> Result<(), String> {
-        Ok(())
-    }
-    async fn forget_cluster(&self, _id: &ClusterId) -> Result<(), String> {
-        Ok(())
-    }
-    async fn cluster(&self, _id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
-        Ok(None)
-    }
-    async fn update_cluster(&self, _id: &ClusterId, _update: &crate::effect::ClusterUpdate) -> Result<(), String> {
-        Ok(())
-    }
-    async fn snapshot(&self, _id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
-        Ok(None)
-    }
-    async fn fetch_snapshot(&self, _id: &SnapshotId, _to: &Path) -> Result<(), String> {
-        Err("the suite keeps no snapshots".into())
-    }
-    async fn save_snapshot(&self, _by: &OperationId, _cluster: &ClusterId, _member: &str) -> Result<Snapshot, String> {
-        Err("the suite keeps no snapshots".into())
-    }
-    async fn content(
-        &self,
-        _cluster: &ClusterTarget,
-        _member: &str,
-        _revision: Option<Wide>,
-    ) -> Result<Content, String> {
-        Err("the suite reaches no etcd".into())
-    }
-    async fn revision_marks(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, Wide)>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn good_snapshots(&self, _cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
-        Ok(Vec::new())
-    }
-    fn vault_scratch(&self) -> PathBuf {
-        PathBuf::new()
-    }
-    async fn host_task(&self, _id: &HostTaskId) -> Result<Option<HostTask>, StoreError> {
-        Ok(None)
-    }
-    async fn tokens_before(&self, _task: &HostTask) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn leave_host_task(&self, _by: &OperationId, _cluster: &ClusterId, _part: &HostPart) -> Result<(), String> {
-        Ok(())
-    }
-    async fn close_host_task(&self, _part: &HostPart) -> Result<(), String> {
-        Ok(())
-    }
-    async fn key_file(&self, _id: &KeyFileId) -> Result<Option<KeptKeyFile>, String> {
-        Ok(None)
-    }
-    async fn key_file_part(&self, _id: &KeyFileId, _number: u32) -> Result<SecretString, String> {
-        Err("the suite keeps no files".into())
-    }
-    async fn begin_key_file(
-        &self,
-        _id: &KeyFileId,
-        _cluster: &ClusterId,
-        _by: &OperationId,
-        _why: &str,
-    ) -> Result<(), String> {
-        Ok(())
-    }
-    async fn add_key_file_part(&self, _id: &KeyFileId, _number: u32, _text: SecretString) -> Result<(), String> {
-        Ok(())
-    }
-    async fn end_key_file(&self, _id: &KeyFileId, _parts: u32, _size: (u64, u64), _prefix: &Key) -> Result<(), String> {
-        Ok(())
-    }
-    async fn ssh_keys_before(&self) -> Result<Vec<SshKeyId>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn ssh_key_work(
-        &self,
-        _by: &OperationId,
-        _host: Option<&HostId>,
-        _work: SshKeyWork,
-    ) -> Result<Vec<String>, String> {
-        Err("the suite has no key".into())
-    }
-    fn now(&self) -> Timestamp {
-        Timestamp(1_795_000_000_000)
-    }
-    fn random(&self) -> [u8; 10] {
-        [self.0.fetch_add(1, Ordering::Relaxed); 10]
-    }
-    fn download_url(&self) -> String {
-        String::new()
-    }
-    fn release_cache(&self) -> PathBuf {
-        PathBuf::new()
-    }
-}
-
 #[derive(Default)]
 struct Listener(Notify);
 
@@ -256,7 +125,7 @@ impl Bench {
     async fn new(plan: Plan) -> Self {
         let (dir, store) = database::fresh().await;
         let hosts = HostPool::new(&dir.path().join("run"), &ConsoleKey::generate("suite").expect("a key")).await;
-        let planner = Planner { inventory: Arc::new(TestInventory(AtomicU8::new(1))), hosts: hosts.expect("a pool") };
+        let planner = Planner { inventory: Arc::new(inventory::Known::default()), hosts: hosts.expect("a pool") };
         let mut tx = store.begin().await.expect("begins");
         for (n, host) in plan.hosts.iter().enumerate() {
             tx.insert_host(&registered(host, n)).await.expect("a host");

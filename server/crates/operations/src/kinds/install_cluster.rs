@@ -157,12 +157,11 @@ pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String
 pub(crate) mod tests {
     use super::*;
     use quorate_domain::{
-        HostId, Timestamp,
-        host::{Contact, Elevation, EtcdFacts, HostFacts, Trust},
+        HostId,
+        host::{Elevation, HostFacts},
         install::InstallMember,
         packages::{Package, PackageManager, Packages},
         version::Arch,
-        wide::Wide,
     };
 
     pub(crate) fn host(n: u8) -> HostSummary {
@@ -170,47 +169,18 @@ pub(crate) mod tests {
             id: HostId::from_random([n; 10]),
             name: format!("lab{n}"),
             address: format!("10.77.0.1{n}"),
-            port: 22,
             user: "ops".into(),
-            jump: None,
-            key: None,
-            labels: Vec::new(),
             elevation: Elevation::Sudo,
-            has_password: false,
-            trust: Trust::Trusted { keys: vec![], ca: None },
-            contact: Contact::Never,
-            facts: None,
-            cluster: None,
-            operation: None,
-            created_at: Timestamp(0),
+            ..quorate_domain::fixtures::host()
         }
     }
 
     pub(crate) fn facts(host: &HostSummary) -> HostFacts {
         HostFacts {
-            taken_at: Timestamp(0),
             hostname: host.name.clone(),
-            os: "Debian".into(),
-            machine: "x86_64".into(),
-            arch: Some(Arch::Amd64),
-            kernel: "6".into(),
-            systemd: Some(252),
-            cpus: 2,
-            memory: Wide(4 << 30),
-            selinux: "absent".into(),
-            selinux_config: String::new(),
             clock_offset_millis: 0,
-            root: true,
-            data_free: Wide(8 << 30),
-            data_size: Wide(16 << 30),
-            bin_free: Wide(8 << 30),
-            curl: true,
-            tar: true,
-            etcd: EtcdFacts::default(),
-            ports_in_use: vec![],
             addresses: vec![host.address.clone()],
-            disk: None,
-            packages: None,
+            ..quorate_domain::fixtures::host_facts()
         }
     }
 

@@ -1,64 +1,32 @@
 //! A console that is an engine and little else, over real hosts. Invariant: what it knows outlives it, so that one that was cut
 //! down in the middle of a step is followed by one that knows no more than its log.
 
-use async_trait::async_trait;
+use super::inventory::{Known, locked};
 use quorate_domain::{
-    ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp, VaultId,
+    ClusterId, HostId, OperationId, SnapshotId, VaultId,
     cluster::ClusterRecord,
     host::{Elevation, HostSummary},
     host_task::HostTask,
-    keys::Key,
     operation::{Choice, LogEntry, OperationState, OutputLine, Progress, StepState},
     snapshots::{Content, Snapshot},
     version::Version,
     wide::Wide,
 };
-use quorate_etcd::{Access, MemberClient, Range, RangeEnd};
-use quorate_operations::{
-    Engine, EngineEvents, Inventory, Planner,
-    effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork},
-};
+use quorate_operations::{Engine, EngineEvents, Inventory, Planner, effect::ClusterTarget};
 use quorate_remote::{ConsoleKey, HostPool, Login, Target};
-use quorate_store::{KeptKeyFile, MasterKey, Store, StoreError};
+use quorate_store::{MasterKey, Store};
 use quorate_testkit::{
     lab::{Lab, LabHost, logins},
     until::until,
 };
-use secrecy::SecretString;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::{
-    path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicU8, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tempfile::TempDir;
-use tokio::{runtime::Runtime, sync::watch};
+use tokio::runtime::Runtime;
 
 /// A restore takes seconds; a loaded machine may take much longer.
 pub const PATIENCE: Duration = Duration::from_secs(180);
-const ANSWER: Duration = Duration::from_secs(10);
-
-/// What a console knows, whoever runs it.
-pub struct Known {
-    hosts: Vec<(HostSummary, Target)>,
-    cluster: Mutex<Option<ClusterRecord>>,
-    snapshot: Mutex<Option<(Snapshot, PathBuf)>>,
-    tasks: Mutex<Vec<HostTask>>,
-    planner: Mutex<Option<Planner>>,
-    /// While it is shut, nobody goes through what a member has.
-    gate: watch::Sender<bool>,
-    mirror: String,
-    dir: PathBuf,
-    drawn: AtomicU8,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl Known {
     /// The cluster as it is kept.
@@ -75,194 +43,13 @@ impl Known {
 
     /// Lets members be gone through, or not.
     pub fn set_gate(&self, open: bool) {
-        self.gate.send_replace(open);
+        self.blocked.send_replace(!open);
     }
 
     /// What is left to be done on hosts.
     pub fn tasks(&self) -> Vec<HostTask> {
         locked(&self.tasks).clone()
     }
-
-    fn change(&self, change: impl FnOnce(&mut ClusterRecord)) -> Result<(), String> {
-        locked(&self.cluster).as_mut().map(change).ok_or_else(|| "no cluster".into())
-    }
-}
-
-#[async_trait]
-impl Inventory for Known {
-    async fn target(&self, host: &HostId) -> Result<Target, String> {
-        let known = self.hosts.iter().find(|(summary, _)| summary.id == *host);
-        known.map(|(_, target)| target.clone()).ok_or_else(|| "unknown".into())
-    }
-    async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError> {
-        Ok(self.hosts.iter().find(|(summary, _)| summary.id == *host).map(|(summary, _)| summary.clone()))
-    }
-    async fn cluster_named(&self, _name: &str) -> Result<bool, StoreError> {
-        Ok(false)
-    }
-    async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError> {
-        Ok(self.hosts.iter().map(|(summary, _)| summary.clone()).collect())
-    }
-    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
-        Ok(locked(&self.cluster).iter().cloned().collect())
-    }
-    async fn worked_on(&self, _host: &HostId) -> Result<bool, StoreError> {
-        Ok(true)
-    }
-    async fn access(&self, _id: &SecretId) -> Result<Access, String> {
-        Err("no secrets here".into())
-    }
-    fn key_changed(&self, _host: &HostId) {}
-    async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
-        let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access } = new.clone();
-        let (id, created_at) = (id.clone(), self.now());
-        let record =
-            ClusterRecord { id, name, scheme, reach, version, token, quota, members, created_at, adopted, access };
-        *locked(&self.cluster) = Some(record);
-        Ok(())
-    }
-    async fn forget_cluster(&self, _id: &ClusterId) -> Result<(), String> {
-        *locked(&self.cluster) = None;
-        Ok(())
-    }
-    async fn cluster(&self, _id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
-        Ok(locked(&self.cluster).clone())
-    }
-    async fn update_cluster(&self, _id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
-        let ClusterUpdate { members, quota, token } = update.clone();
-        self.change(|record| {
-            record.members = members.unwrap_or_else(|| record.members.clone());
-            record.quota = quota.unwrap_or(record.quota);
-            record.token = token.unwrap_or_else(|| record.token.clone());
-        })
-    }
-    async fn snapshot(&self, _id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
-        Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot))
-    }
-    async fn fetch_snapshot(&self, _id: &SnapshotId, to: &Path) -> Result<(), String> {
-        // As in the console: every host asks for the same file, and another host may be reading it already.
-        if to.exists() {
-            return Ok(());
-        }
-        let (_, from) = locked(&self.snapshot).clone().ok_or("no snapshot")?;
-        tokio::fs::copy(from, to).await.map(drop).map_err(|error| error.to_string())
-    }
-    async fn save_snapshot(&self, _by: &OperationId, _cluster: &ClusterId, _member: &str) -> Result<Snapshot, String> {
-        locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).ok_or_else(|| "no snapshot".into())
-    }
-    async fn content(&self, cluster: &ClusterTarget, member: &str, revision: Option<Wide>) -> Result<Content, String> {
-        let mut gate = self.gate.subscribe();
-        gate.wait_for(|open| *open).await.map_err(|error| error.to_string())?;
-        let planner = locked(&self.planner).clone().ok_or("no planner")?;
-        let target = cluster.members.iter().find(|m| m.name == member).ok_or("no member")?;
-        content(&planner.client(cluster, target).await?, revision).await
-    }
-    async fn revision_marks(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, Wide)>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn good_snapshots(&self, _cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
-        Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).into_iter().collect())
-    }
-    fn vault_scratch(&self) -> PathBuf {
-        self.dir.clone()
-    }
-    async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError> {
-        Ok(locked(&self.tasks).iter().find(|task| task.id == *id).cloned())
-    }
-    async fn tokens_before(&self, _task: &HostTask) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn leave_host_task(&self, by: &OperationId, cluster: &ClusterId, part: &HostPart) -> Result<(), String> {
-        let part = part.clone();
-        let task = HostTask {
-            id: HostTaskId::from_random(self.random()),
-            host: part.host,
-            host_name: part.host_name,
-            cluster: cluster.clone(),
-            cluster_name: part.cluster_name,
-            member: part.member,
-            peer_url: part.peer_url,
-            data_dir: part.data_dir,
-            layout: part.layout,
-            cluster_token: part.cluster_token,
-            token: part.token,
-            left_by: by.clone(),
-            rescued: true,
-            attempt: None,
-            problem: String::new(),
-            created_at: self.now(),
-        };
-        let mut tasks = locked(&self.tasks);
-        if !tasks.iter().any(|other| other.host == task.host && other.token == task.token) {
-            tasks.push(task);
-        }
-        Ok(())
-    }
-    async fn close_host_task(&self, part: &HostPart) -> Result<(), String> {
-        locked(&self.tasks).retain(|task| task.host != part.host || task.token != part.token);
-        Ok(())
-    }
-    async fn key_file(&self, _id: &KeyFileId) -> Result<Option<KeptKeyFile>, String> {
-        Ok(None)
-    }
-    async fn key_file_part(&self, _id: &KeyFileId, _number: u32) -> Result<SecretString, String> {
-        Err("no files here".into())
-    }
-    async fn begin_key_file(
-        &self,
-        _id: &KeyFileId,
-        _cluster: &ClusterId,
-        _by: &OperationId,
-        _why: &str,
-    ) -> Result<(), String> {
-        Ok(())
-    }
-    async fn add_key_file_part(&self, _id: &KeyFileId, _number: u32, _text: SecretString) -> Result<(), String> {
-        Ok(())
-    }
-    async fn end_key_file(&self, _id: &KeyFileId, _parts: u32, _size: (u64, u64), _prefix: &Key) -> Result<(), String> {
-        Ok(())
-    }
-    async fn ssh_keys_before(&self) -> Result<Vec<SshKeyId>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn ssh_key_work(
-        &self,
-        _by: &OperationId,
-        _host: Option<&HostId>,
-        _work: SshKeyWork,
-    ) -> Result<Vec<String>, String> {
-        Err("this console has one key".into())
-    }
-    fn now(&self) -> Timestamp {
-        Timestamp(1_795_000_000_000)
-    }
-    fn random(&self) -> [u8; 10] {
-        [self.drawn.fetch_add(1, Ordering::Relaxed); 10]
-    }
-    fn download_url(&self) -> String {
-        self.mirror.clone()
-    }
-    fn release_cache(&self) -> PathBuf {
-        self.dir.join("releases")
-    }
-}
-
-/// All that a member has, or had at `revision`: few keys, so one page.
-async fn content(client: &MemberClient, revision: Option<Wide>) -> Result<Content, String> {
-    let revision = revision.map_or(0, |revision| i64::try_from(revision.0).expect("a revision"));
-    let all = Range { end: RangeEnd::Last, revision, ..Range::default() };
-    let reply = client.range(&all, ANSWER).await.map_err(|error| error.to_string())?;
-    let mut hash = Sha256::new();
-    for pair in &reply.pairs {
-        for bytes in [&pair.key, &pair.value] {
-            hash.update(u32::try_from(bytes.len()).expect("short").to_le_bytes());
-            hash.update(bytes);
-        }
-        hash.update(pair.mod_revision.to_le_bytes());
-    }
-    let keys = Wide(u64::try_from(reply.pairs.len()).expect("few"));
-    Ok(Content { keys, digest: hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect() })
 }
 
 struct Nobody;
@@ -313,17 +100,7 @@ impl World {
             tx.insert_host(host).await.expect("a host");
         }
         tx.commit().await.expect("commits");
-        let known = Arc::new(Known {
-            hosts,
-            cluster: Mutex::default(),
-            snapshot: Mutex::default(),
-            tasks: Mutex::default(),
-            gate: watch::Sender::new(true),
-            planner: Mutex::default(),
-            mirror: lab.mirror(),
-            dir: dir.path().to_owned(),
-            drawn: AtomicU8::new(1),
-        });
+        let known = Arc::new(Known { hosts, mirror: lab.mirror(), dir: dir.path().to_owned(), ..Known::default() });
         let mut world = Self { lab, known, store, key, console: None, launched: 0, dir };
         world.launch().await;
         let operation = world.start("install_cluster", world.install("demo", 0..members)).await;

@@ -155,20 +155,3 @@ async fn what_is_about_the_console_itself_is_one_of_its_kind() {
     tx.insert_operation(&about_it("two", "rotate")).await.unwrap();
     tx.commit().await.unwrap();
 }
-
-#[tokio::test]
-async fn an_operation_is_tied_to_a_cluster_that_nobody_else_works_on() {
-    let f = Fixture::new().await;
-    let mut tx = f.store.begin().await.unwrap();
-    let mut free = operation("one", "first", &[]);
-    free.cluster = None;
-    tx.insert_operation(&free).await.unwrap();
-    tx.insert_operation(&operation("two", "second", &[])).await.unwrap();
-    let busy = tx.set_operation_cluster(&operation_id("one"), &cluster_id("second")).await;
-    assert_eq!(claimed(busy).0, operation_id("two").to_string());
-    tx.set_operation_cluster(&operation_id("one"), &cluster_id("first")).await.unwrap();
-    tx.set_operation_cluster(&operation_id("one"), &cluster_id("first")).await.unwrap();
-    tx.commit().await.unwrap();
-    let listed = f.store.operations(10, None, Some(&cluster_id("first"))).await.unwrap();
-    assert_eq!(listed.len(), 1);
-}

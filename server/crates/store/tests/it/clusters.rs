@@ -5,7 +5,6 @@ use quorate_domain::{
     SecretId, Timestamp,
     cluster::ClusterEventKind,
     host::{Contact, Elevation, HostKey, HostSummary, Trust},
-    version::Version,
 };
 use quorate_store::{HostAddress, NewClusterEvent, SshKeyKind, SshKeyRow, StoreError};
 use secrecy::{ExposeSecret, SecretString};
@@ -170,11 +169,11 @@ async fn a_cluster_is_registered_once_and_keeps_its_hosts() {
 
     let mut tx = f.store.begin().await.unwrap();
     tx.set_cluster_members(&demo.id, &demo.members[..1]).await.unwrap();
-    tx.set_cluster_version(&demo.id, Version::new(3, 5, 21)).await.unwrap();
+    tx.update_cluster(&demo.id, None, Some("restored")).await.unwrap();
     tx.delete_host(&a).await.unwrap();
     tx.commit().await.unwrap();
     let now = f.store.cluster(&demo.id).await.unwrap().unwrap();
-    assert_eq!((now.members.len(), now.version), (1, Version::new(3, 5, 21)));
+    assert_eq!((now.members.len(), now.quota, now.token.as_str()), (1, demo.quota, "restored"));
 }
 
 #[tokio::test]

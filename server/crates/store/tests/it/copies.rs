@@ -4,7 +4,7 @@ use crate::support::{self, Fixture, raw, user};
 use quorate_domain::{
     ConsoleBackupId, SecretId, Timestamp, VaultId,
     console_backup::{ConsoleBackup, ConsoleSchedule, NewConsoleSchedule},
-    snapshots::{SnapshotState, Vault, VaultPlace},
+    snapshots::SnapshotState,
     wide::Wide,
 };
 use quorate_store::{
@@ -258,18 +258,7 @@ fn backup(n: u8, state: SnapshotState, vault: Option<VaultId>) -> ConsoleBackup 
 #[tokio::test]
 async fn rows_of_copies_come_back_as_they_were_kept_and_failures_do_not_pile_up() {
     let f = Fixture::new().await;
-    let vault = Vault {
-        id: VaultId::from_random([1; 10]),
-        name: "disk".into(),
-        place: VaultPlace::Local { directory: "/srv/vault".into() },
-        budget: None,
-        used: Wide(0),
-        snapshots: 0,
-        recipient: None,
-        has_identity: false,
-        at: Timestamp(1),
-        problem: String::new(),
-    };
+    let vault = quorate_domain::fixtures::vault();
     let given = NewConsoleSchedule {
         vault: vault.id.clone(),
         cron: "0 3 * * *".into(),

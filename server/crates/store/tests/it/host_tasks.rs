@@ -10,18 +10,12 @@ fn task(host: &str, token: &str) -> HostTask {
         host: host_id(host),
         host_name: host.into(),
         cluster: cluster_id("demo"),
-        cluster_name: "demo".into(),
         member: host.into(),
         peer_url: format!("http://{host}:2380"),
-        data_dir: "/var/lib/etcd".into(),
-        layout: Default::default(),
-        cluster_token: String::new(),
         token: token.into(),
         left_by: operation_id("op"),
-        rescued: false,
-        attempt: None,
-        problem: String::new(),
         created_at: Timestamp(9),
+        ..quorate_domain::fixtures::host_task()
     }
 }
 

@@ -20,12 +20,8 @@ fn vault(name: &str, n: u8) -> VaultRow {
         name: name.into(),
         place,
         budget: Some(Wide(1 << 40)),
-        used: Wide(0),
-        snapshots: 0,
-        recipient: None,
-        has_identity: false,
         at: Timestamp(i64::from(n)),
-        problem: String::new(),
+        ..quorate_domain::fixtures::vault()
     };
     VaultRow { vault, secret: None, identity: None }
 }

@@ -118,21 +118,16 @@ impl Backups {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{VaultId, snapshots::VaultPlace, wide::Wide};
+    use quorate_domain::wide::Wide;
 
     #[test]
     fn a_budget_is_kept_to_the_byte_and_told_in_words() {
         let mut vault = Vault {
-            id: VaultId::from_random([1; 10]),
-            name: "disk".into(),
-            place: VaultPlace::Local { directory: "/srv/vault".into() },
             budget: Some(Wide(10 << 20)),
             used: Wide(6 << 20),
             snapshots: 1,
-            recipient: None,
-            has_identity: false,
             at: Timestamp(0),
-            problem: String::new(),
+            ..quorate_domain::fixtures::vault()
         };
         assert!(within_budget(&vault, 4 << 20).is_ok());
         let refused = within_budget(&vault, (4 << 20) + 1).map_err(Problem::from).expect_err("too much");

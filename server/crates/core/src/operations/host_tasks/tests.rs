@@ -14,20 +14,9 @@ fn task() -> HostTask {
     HostTask {
         id: HostTaskId::from_random([2; 10]),
         host: host().id,
-        host_name: "lab3".into(),
         cluster: ClusterId::from_random([3; 10]),
-        cluster_name: "demo".into(),
-        member: "lab3".into(),
-        peer_url: "http://10.77.0.13:2380".into(),
-        data_dir: "/var/lib/etcd".into(),
-        layout: Default::default(),
-        cluster_token: String::new(),
-        token: "tok".into(),
         left_by: OperationId::from_random([4; 10]),
-        rescued: false,
-        attempt: None,
-        problem: String::new(),
-        created_at: Timestamp(0),
+        ..quorate_domain::fixtures::host_task()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::kinds::install_cluster::tests::host;
-use quorate_domain::{ClusterId, HostTaskId, OperationId, Timestamp};
+use quorate_domain::{ClusterId, HostTaskId, OperationId};
 
 const CONF: &str = "name: 'lab3'\ndata-dir: '/var/lib/etcd'\ninitial-advertise-peer-urls: 'http://10.77.0.13:2380'\n";
 
@@ -10,20 +10,10 @@ fn task() -> HostTask {
     HostTask {
         id: HostTaskId::from_random([3; 10]),
         host: host(3).id,
-        host_name: "lab3".into(),
         cluster: ClusterId::from_random([9; 10]),
-        cluster_name: "demo".into(),
-        member: "lab3".into(),
-        peer_url: "http://10.77.0.13:2380".into(),
-        data_dir: "/var/lib/etcd".into(),
-        layout: Default::default(),
-        cluster_token: String::new(),
         token: "20261125-ab12cd34".into(),
         left_by: OperationId::from_random([1; 10]),
-        rescued: false,
-        attempt: None,
-        problem: String::new(),
-        created_at: Timestamp(0),
+        ..quorate_domain::fixtures::host_task()
     }
 }
 
