@@ -63,7 +63,7 @@ impl FromStr for Role {
         Self::ALL
             .into_iter()
             .find(|role| role.as_str() == text)
-            .ok_or_else(|| format!("'{text}' is not a role; use viewer, operator or admin"))
+            .ok_or_else(|| format!("Invalid role '{text}'; use viewer, operator or admin"))
     }
 }
 

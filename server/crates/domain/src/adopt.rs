@@ -44,7 +44,7 @@ impl AdoptParams {
         check("name", names::check_name(&self.name));
         match (&self.host, self.endpoint.as_str()) {
             (None, "") => {
-                check("endpoint", Err("Give the client URL of a member, or choose a host that runs one".into()))
+                check("endpoint", Err("Enter the client URL of a member, or select a host that runs a member".into()))
             }
             (Some(_), "") => {}
             (_, url) => check("endpoint", client_urls(url, Scheme::Http).map(drop)),
@@ -61,7 +61,7 @@ pub fn client_urls(endpoints: &str, default_scheme: Scheme) -> Result<Vec<String
     let endpoints = endpoints.split(|c: char| c == ',' || c.is_whitespace()).map(|one| one.trim_matches(['"', '\'']));
     let endpoints: Vec<&str> = endpoints.filter(|one| !one.is_empty()).collect();
     if !(1..=MAX_ENDPOINTS).contains(&endpoints.len()) {
-        return Err(format!("Give 1 to {MAX_ENDPOINTS} endpoints, such as https://db1.example.net:2379"));
+        return Err(format!("Enter 1 to {MAX_ENDPOINTS} endpoints, such as https://db1.example.net:2379"));
     }
     endpoints.into_iter().map(|endpoint| client_url(endpoint, default_scheme)).collect()
 }

@@ -35,10 +35,10 @@ pub fn covers(class: OperationClass, typed: bool, deletes: bool) -> bool {
 pub fn tidy_reason(given: &str) -> Result<String, String> {
     let reason = given.trim();
     if reason.is_empty() {
-        return Err("Say why: the other one reads it, and it stays in the audit trail".into());
+        return Err("Enter a reason. It is shown to the other person and recorded in the audit log".into());
     }
     if reason.chars().count() > REASON_MAX || reason.chars().any(char::is_control) {
-        return Err(format!("The reason is one line of at most {REASON_MAX} characters"));
+        return Err(format!("The reason must be one line of at most {REASON_MAX} characters"));
     }
     Ok(reason.to_owned())
 }
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn a_reason_is_one_bounded_line() {
         assert_eq!(tidy_reason("  disk is dying "), Ok("disk is dying".into()));
-        assert!(tidy_reason(" ").is_err_and(|why| why.contains("Say why")));
+        assert!(tidy_reason(" ").is_err_and(|why| why.contains("Enter a reason")));
         assert!(tidy_reason("a\nb").is_err() && tidy_reason(&"x".repeat(301)).is_err());
         assert!(tidy_reason(&"ö".repeat(300)).is_ok(), "characters, not bytes");
     }

@@ -67,7 +67,7 @@ pub enum MemberRole {
 }
 
 /// The reason of a member that was not asked yet, since the console looks.
-pub const NOT_ASKED: &str = "no answer yet";
+pub const NOT_ASKED: &str = "not polled yet";
 
 /// Whether a member answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -390,6 +390,6 @@ impl ClusterMemberRecord {
     /// Why not, in words.
     pub fn can_rest(&self) -> Result<(), String> {
         self.layout.steerable()?;
-        if self.data_dir.is_empty() { Err("its data directory is not known".into()) } else { Ok(()) }
+        if self.data_dir.is_empty() { Err("its data directory is unknown".into()) } else { Ok(()) }
     }
 }

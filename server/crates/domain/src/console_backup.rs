@@ -36,7 +36,7 @@ impl NewConsoleSchedule {
         if (1..=KEEP_MAX).contains(&self.keep) {
             return Vec::new();
         }
-        vec![FieldError { field: "keep".into(), message: format!("Keep 1 to {KEEP_MAX} of them") }]
+        vec![FieldError { field: "keep".into(), message: format!("Keep 1 to {KEEP_MAX} backups") }]
     }
 }
 

@@ -42,19 +42,20 @@ pub fn tidy_labels(given: &[String]) -> Result<Vec<String>, String> {
     let mut labels: Vec<(&str, &str)> = Vec::with_capacity(given.len());
     for label in given.iter().map(|label| label.trim()).filter(|label| !label.is_empty()) {
         let (key, value) =
-            label.split_once('=').ok_or_else(|| format!("“{label}” is no label; write key=value, such as env=prod"))?;
+            label.split_once('=').ok_or_else(|| format!("Invalid label “{label}”; use key=value, such as env=prod"))?;
         if !part(key) || !part(value) {
             return Err(format!(
-                "“{label}”: a key and a value have 1 to {PART_MAX} letters, digits or any of . _ - / and no blanks"
+                "Invalid label “{label}”: the key and the value must each have 1 to {PART_MAX} letters, digits \
+                 or . _ - / and no spaces"
             ));
         }
         if labels.iter().any(|(known, _)| *known == key) {
-            return Err(format!("{key} is given twice; there is one value for each key"));
+            return Err(format!("Duplicate label key {key}; each key can have only one value"));
         }
         labels.push((key, value));
     }
     if labels.len() > LABELS_MAX {
-        return Err(format!("There are at most {LABELS_MAX} labels"));
+        return Err(format!("Use at most {LABELS_MAX} labels"));
     }
     labels.sort_unstable();
     Ok(labels.into_iter().map(|(key, value)| format!("{key}={value}")).collect())
@@ -76,7 +77,7 @@ mod tests {
     #[test]
     fn labels_are_kept_in_order_and_once() {
         assert_eq!(tidy(&[" team=db ", "", "env=prod"]).expect("labels"), ["env=prod", "team=db"]);
-        assert!(tidy(&["env=prod", "env=test"]).expect_err("twice").contains("env is given twice"));
+        assert!(tidy(&["env=prod", "env=test"]).expect_err("twice").contains("Duplicate label key env"));
     }
 
     #[test]

@@ -72,12 +72,12 @@ pub fn tidy_patterns(text: &str) -> Result<String, String> {
     for part in &parts {
         let body = part.strip_prefix('!').unwrap_or(part);
         if body.is_empty() || !body.chars().all(plain) {
-            return Err(format!("“{part}” is no pattern of addresses: use letters, digits, . : _ - and * ? for any"));
+            return Err(format!("Invalid address pattern “{part}”: use letters, digits, . : _ - and the wildcards * ?"));
         }
     }
     let tidy = parts.join(",");
     if parts.iter().all(|part| part.starts_with('!')) {
-        return Err("Say which addresses it may vouch for, such as *.db.example or 10.0.*".into());
+        return Err("Enter the addresses that this CA is trusted for, such as *.db.example or 10.0.*".into());
     }
     if tidy.len() > 500 {
         return Err("Use at most 500 characters".into());
@@ -94,12 +94,12 @@ mod tests {
         assert_eq!(tidy_patterns(" *.corp, 10.0.*\n!10.0.9.* "), Ok("*.corp,10.0.*,!10.0.9.*".into()));
         assert_eq!(tidy_patterns("[*.corp]:2222,fd00::*"), Ok("[*.corp]:2222,fd00::*".into()));
         for (wrong, words) in [
-            ("", "Say which"),
-            ("!10.0.*", "Say which"),
+            ("", "Enter the addresses"),
+            ("!10.0.*", "Enter the addresses"),
             ("*.corp,a#b", "“a#b”"),
-            ("|1|salt|hash", "no pattern"),
-            ("@revoked", "no pattern"),
-            ("!", "no pattern"),
+            ("|1|salt|hash", "Invalid address pattern"),
+            ("@revoked", "Invalid address pattern"),
+            ("!", "Invalid address pattern"),
             (&"x".repeat(501), "at most 500"),
         ] {
             let why = tidy_patterns(wrong).expect_err(wrong);

@@ -102,7 +102,7 @@ impl FromStr for HistoryMark {
             };
             Some(Self { at: Timestamp(at.parse().ok()?), operation, seq: seq.parse().ok()? })
         };
-        read().ok_or_else(|| format!("“{text}” is no mark of an event; take the one of the last event that you have"))
+        read().ok_or_else(|| format!("Invalid event cursor “{text}”; use the mark of the last event that you received"))
     }
 }
 
@@ -128,10 +128,10 @@ fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)
         (Trust::Changed { .. }, Trust::Changed { .. }) => None,
         (_, Trust::Changed { .. }) => Some((
             HostEventKind::KeyChanged,
-            "It offers another key than the trusted one; nothing is sent to it".into(),
+            "Host key changed; connections are blocked".into(),
         )),
         (Trust::Changed { pinned, .. }, Trust::Trusted { keys, .. }) if pinned == keys => {
-            Some((HostEventKind::KeyBack, "It offers the trusted key again".into()))
+            Some((HostEventKind::KeyBack, "Host presents the trusted key again".into()))
         }
         // The keys of a host that an authority vouches for may change.
         (Trust::Trusted { keys: pinned, ca: by }, Trust::Trusted { keys, ca })
@@ -140,17 +140,17 @@ fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)
             None
         }
         (_, Trust::Trusted { ca: Some(_), .. }) => {
-            Some((HostEventKind::Trusted, "It is trusted by the certificate of an authority".into()))
+            Some((HostEventKind::Trusted, "Host trusted through a CA certificate".into()))
         }
         (_, Trust::Trusted { keys, .. }) => {
             // The first is the one that ssh prefers; the audit trail has all of them.
             let first = keys.first().map_or("none", |key| key.fingerprint.as_str());
             let more = if keys.len() > 1 { format!(" and {} more", keys.len() - 1) } else { String::new() };
-            Some((HostEventKind::Trusted, format!("Its key was trusted: {first}{more}")))
+            Some((HostEventKind::Trusted, format!("Host key trusted: {first}{more}")))
         }
         (Trust::Waiting { .. }, Trust::Waiting { .. }) => None,
         (_, Trust::Waiting { .. }) => {
-            Some((HostEventKind::Distrusted, "Its key is trusted no more, and waits for a person".into()))
+            Some((HostEventKind::Distrusted, "Host key no longer trusted; verification required".into()))
         }
     }
 }
@@ -160,7 +160,7 @@ fn contact_change(before: &Contact, after: &Contact) -> Option<(HostEventKind, S
     match (before, after) {
         (Contact::Failed { .. }, Contact::Failed { .. }) => None,
         (_, Contact::Failed { reason, .. }) => Some((HostEventKind::Lost, reason.clone())),
-        (Contact::Failed { .. }, Contact::Ok { .. }) => Some((HostEventKind::Back, "It is reached again".into())),
+        (Contact::Failed { .. }, Contact::Ok { .. }) => Some((HostEventKind::Back, "Host reachable again".into())),
         _ => None,
     }
 }
@@ -175,13 +175,13 @@ fn edit_change(before: &HostSummary, after: &HostSummary, ways: [&str; 2]) -> St
         said.push(format!("{} → {}", ways[0], ways[1]));
     }
     if before.key != after.key {
-        said.push("it is entered with another key".into());
+        said.push("SSH key changed".into());
     }
     if before.elevation != after.elevation {
         let words = match after.elevation {
-            Elevation::Root => "the login is root",
-            Elevation::Sudo => "root by sudo without a password",
-            Elevation::SudoPassword => "root by sudo with a password",
+            Elevation::Root => "logs in as root",
+            Elevation::Sudo => "uses sudo without a password",
+            Elevation::SudoPassword => "uses sudo with a password",
         };
         said.push(words.into());
     }
@@ -190,7 +190,7 @@ fn edit_change(before: &HostSummary, after: &HostSummary, ways: [&str; 2]) -> St
 
 /// What labels were changed to.
 fn label_change(after: &[String]) -> String {
-    if after.is_empty() { "Its labels were taken away".into() } else { format!("Labels: {}", after.join(", ")) }
+    if after.is_empty() { "All labels removed".into() } else { format!("Labels: {}", after.join(", ")) }
 }
 
 /// Sizes that are a few percent apart are the same machine's: kernels keep more or less for themselves, and some file systems share
@@ -209,20 +209,20 @@ fn machine_change(before: &HostFacts, after: &HostFacts) -> String {
         }
     };
     turned("hostname", &before.hostname, &after.hostname);
-    turned("system", &before.os, &after.os);
+    turned("operating system", &before.os, &after.os);
     turned("kernel", &before.kernel, &after.kernel);
-    turned("machine", &before.machine, &after.machine);
+    turned("architecture", &before.machine, &after.machine);
     turned("CPUs", &before.cpus.to_string(), &after.cpus.to_string());
     if resized(before.memory.0, after.memory.0) {
         turned("memory", &bytes(before.memory.0), &bytes(after.memory.0));
     }
     if resized(before.data_size.0, after.data_size.0) {
-        turned("disk for data", &bytes(before.data_size.0), &bytes(after.data_size.0));
+        turned("data disk", &bytes(before.data_size.0), &bytes(after.data_size.0));
     }
     let missing = |of: &HostFacts, from: &HostFacts| -> Vec<String> {
         of.addresses.iter().filter(|address| !from.addresses.contains(address)).cloned().collect()
     };
-    for (addresses, what) in [(missing(after, before), "new address"), (missing(before, after), "address gone:")] {
+    for (addresses, what) in [(missing(after, before), "address added:"), (missing(before, after), "address removed:")] {
         said.extend((!addresses.is_empty()).then(|| format!("{what} {}", addresses.join(", "))));
     }
     sentence(&said)
@@ -232,8 +232,8 @@ fn machine_change(before: &HostFacts, after: &HostFacts) -> String {
 fn etcd_change(before: &HostFacts, after: &HostFacts) -> String {
     match (before.etcd.binary_version, after.etcd.binary_version) {
         (old, new) if old == new => String::new(),
-        (None, Some(new)) => format!("etcd {new} is installed"),
-        (Some(old), None) => format!("etcd {old} is not installed any more"),
+        (None, Some(new)) => format!("etcd {new} installed"),
+        (Some(old), None) => format!("etcd {old} removed"),
         (Some(old), Some(new)) => format!("etcd {old} → {new}"),
         (None, None) => String::new(),
     }
@@ -269,7 +269,8 @@ mod tests {
         after.addresses = vec!["10.77.0.12".into()];
         assert_eq!(
             machine_change(&before, &after),
-            "Kernel 6 → 6.1.0-21; disk for data 20 GiB → 40 GiB; new address 10.77.0.12; address gone: 10.77.0.11"
+            "Kernel 6 → 6.1.0-21; data disk 20 GiB → 40 GiB; address added: 10.77.0.12; address removed: \
+             10.77.0.11"
         );
         let unknown = HostFacts { data_size: Wide(0), ..before.clone() };
         assert_eq!(machine_change(&unknown, &before), "", "facts from before the size was kept");
@@ -284,8 +285,8 @@ mod tests {
         };
         let (old, new) = (with(Some(Version::new(3, 5, 16))), with(Some(Version::new(3, 5, 21))));
         assert_eq!(etcd_change(&old, &new), "etcd 3.5.16 → 3.5.21");
-        assert_eq!(etcd_change(&with(None), &new), "etcd 3.5.21 is installed");
-        assert_eq!(etcd_change(&new, &with(None)), "etcd 3.5.21 is not installed any more");
+        assert_eq!(etcd_change(&with(None), &new), "etcd 3.5.21 installed");
+        assert_eq!(etcd_change(&new, &with(None)), "etcd 3.5.21 removed");
         assert_eq!(etcd_change(&new, &new), "");
     }
 
@@ -333,7 +334,7 @@ mod tests {
         let after = HostSummary { name: "db1".into(), elevation: Elevation::Sudo, ..before.clone() };
         assert_eq!(
             edit_change(&before, &after, ["root@a:22", "ops@a:22"]),
-            "Name lab1 → db1; root@a:22 → ops@a:22; root by sudo without a password"
+            "Name lab1 → db1; root@a:22 → ops@a:22; uses sudo without a password"
         );
         assert_eq!(edit_change(&before, &before, ["a", "a"]), "");
     }

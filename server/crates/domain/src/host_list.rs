@@ -64,7 +64,7 @@ impl HostList {
                     .into());
             }
             ([_], [name]) => check_name(name).map(|()| *name)?,
-            ([_], _) => return Err("Give a target and, if you like, one name and labels such as env=prod".into()),
+            ([_], _) => return Err("Enter an SSH target, optionally followed by one name and labels such as env=prod".into()),
             _ => return Err("Several hosts cannot share a name. Put each named host on its own line".into()),
         };
         let labels = tidy_labels(&labels)?;

@@ -78,7 +78,7 @@ pub struct InvalidId;
 
 impl fmt::Display for InvalidId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not an id of this type")
+        f.write_str("invalid ID for this type")
     }
 }
 
@@ -161,8 +161,8 @@ macro_rules! hex_id {
     };
 }
 
-hex_id!(/** An etcd member. */ MemberId, "An etcd member id in hex, as etcdctl prints it.");
-hex_id!(/** A lease; never 0, which in etcd means none. */ LeaseId, "An etcd lease id in hex, as etcdctl prints it. In requests, 17 or more digits are read as decimal.");
+hex_id!(/** An etcd member. */ MemberId, "An etcd member ID in hex, as etcdctl prints it.");
+hex_id!(/** A lease; never 0, which in etcd means none. */ LeaseId, "An etcd lease ID in hex, as etcdctl prints it. In requests, 17 or more digits are read as decimal.");
 
 #[cfg(test)]
 mod tests {

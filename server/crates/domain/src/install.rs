@@ -177,15 +177,15 @@ impl InstallParams {
         check("client_port", check_port(self.client_port));
         check("peer_port", check_port(self.peer_port));
         if self.client_port == self.peer_port {
-            check("peer_port", Err("Peers and clients need two ports".into()));
+            check("peer_port", Err("The peer port and the client port must differ".into()));
         }
         if !self.token.is_empty() {
             check("token", names::check_name(&self.token));
         }
         if self.scheme == Scheme::Https {
-            check("scheme", Err("This release installs http; mutual TLS comes with a later one".into()));
+            check("scheme", Err("This release can install only http clusters; mutual TLS is not supported yet".into()));
         }
-        check("quota", in_range(self.quota.0, 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd advises at most 8 GiB)"));
+        check("quota", in_range(self.quota.0, 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd recommends at most 8 GiB)"));
         check("auto_compaction_hours", in_range(self.auto_compaction_hours.into(), 0, 720, "0 (off) to 720 hours"));
         check("heartbeat_millis", in_range(self.heartbeat_millis.into(), 10, 5000, "10 to 5000 ms"));
         check("election_millis", in_range(self.election_millis.into(), 100, 50_000, "100 to 50000 ms"));
@@ -199,14 +199,14 @@ impl InstallParams {
 
 pub(crate) fn check_members(members: &[InstallMember]) -> Result<(), String> {
     if members.is_empty() {
-        return Err("Choose at least one host; three is the usual number".into());
+        return Err("Select at least one host; three are recommended".into());
     }
     if members.len() > 9 {
-        return Err("Choose at most 9 hosts".into());
+        return Err("Select at most 9 hosts".into());
     }
     let mut hosts = HashSet::new();
     if members.iter().any(|m| !hosts.insert(&m.host)) {
-        return Err("The same host is chosen twice".into());
+        return Err("The same host is selected twice".into());
     }
     let repeated = |values: Vec<&str>| {
         let mut seen = HashSet::new();
@@ -226,10 +226,10 @@ pub(crate) fn check_members(members: &[InstallMember]) -> Result<(), String> {
 pub(crate) fn check_member_address(address: &str) -> Result<(), String> {
     match address.parse::<std::net::IpAddr>() {
         Ok(ip) if ip.is_unspecified() || ip.is_loopback() => {
-            Err("Peers cannot reach this address; give the one the other hosts use".into())
+            Err("Peers cannot reach this address; enter the address that the other hosts use".into())
         }
         Ok(_) => Ok(()),
-        Err(_) => Err("etcd listens on IP addresses only; give one such as 10.0.0.11".into()),
+        Err(_) => Err("etcd listens on IP addresses only; enter an address such as 10.0.0.11".into()),
     }
 }
 
@@ -237,7 +237,7 @@ fn check_version(version: Version) -> Result<(), String> {
     if version.installable() {
         Ok(())
     } else {
-        Err(format!("etcd {version} is not installed by this console; use 3.5 or later"))
+        Err(format!("The console cannot install etcd {version}; use 3.5 or later"))
     }
 }
 
@@ -250,8 +250,8 @@ pub fn check_download_url(url: &str) -> Result<(), String> {
     let plain = url.chars().all(|c| c.is_ascii_alphanumeric() || ":/._-~%[]@".contains(c));
     match rest {
         Some(rest) if plain && !rest.is_empty() && !rest.contains('@') && url.len() <= 300 => Ok(()),
-        Some(rest) if rest.contains('@') => Err("Leave user and password out of the URL".into()),
-        _ => Err("Give an http or https URL, such as https://mirror.example.net/etcd".into()),
+        Some(rest) if rest.contains('@') => Err("Remove the user and password from the URL".into()),
+        _ => Err("Enter an http or https URL, such as https://mirror.example.net/etcd".into()),
     }
 }
 
@@ -266,7 +266,7 @@ pub(crate) fn in_range(value: u64, least: u64, most: u64, words: &str) -> Result
 /// Checks the pair of heartbeat and election timeout, which etcd judges at every start (`Validate` in its embed package).
 pub(crate) fn check_times(heartbeat_millis: u32, election_millis: u32) -> Result<(), String> {
     if election_millis < heartbeat_millis.saturating_mul(5) {
-        return Err("etcd refuses less than 5 times the heartbeat; 10 times is advised".into());
+        return Err("etcd requires an election timeout of at least 5 times the heartbeat interval; 10 times is recommended".into());
     }
     Ok(())
 }

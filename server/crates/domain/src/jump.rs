@@ -35,20 +35,20 @@ pub fn behind<'a>(hosts: &'a [HostSummary], id: &HostId) -> Vec<&'a HostSummary>
 pub fn check(hosts: &[HostSummary], host: &HostSummary) -> Result<(), String> {
     let Some(jump) = &host.jump else { return Ok(()) };
     if *jump == host.id {
-        return Err(format!("{} cannot be the way to itself", host.name));
+        return Err(format!("{} cannot be its own jump host", host.name));
     }
     let mut then: Vec<HostSummary> = hosts.iter().filter(|known| known.id != host.id).cloned().collect();
     then.push(host.clone());
     let Some(first) = then.iter().find(|known| known.id == *jump) else {
-        return Err("This host is not registered any more; choose another way".into());
+        return Err("This host is no longer registered; select another jump host".into());
     };
     if way(&then, first).iter().any(|on| on.id == host.id) {
-        return Err(format!("{} is itself reached through {}, so it cannot be the way there", first.name, host.name));
+        return Err(format!("{} is itself reached through {}, so it cannot be that host's jump host", first.name, host.name));
     }
     let touched = |known: &HostSummary| known.id == host.id || way(&then, known).iter().any(|on| on.id == host.id);
     match then.iter().find(|known| touched(known) && way(&then, known).len() > MOST) {
         None => Ok(()),
-        Some(far) => Err(format!("{} would be reached through more than {MOST} hosts; choose a shorter way", far.name)),
+        Some(far) => Err(format!("{} would be reached through more than {MOST} jump hosts; use a shorter chain", far.name)),
     }
 }
 
@@ -58,7 +58,7 @@ pub fn needed(hosts: &[HostSummary], host: &HostSummary) -> Option<String> {
         hosts.iter().filter(|other| other.jump.as_ref() == Some(&host.id)).map(|other| other.name.as_str()).collect();
     let (verb, their) = if through.len() == 1 { ("is", "its") } else { ("are", "their") };
     (!through.is_empty())
-        .then(|| format!("{} {verb} reached through {}; change {their} way first", through.join(", "), host.name))
+        .then(|| format!("{} {verb} reached through {}; change {their} jump host first", through.join(", "), host.name))
 }
 
 #[cfg(test)]
@@ -97,11 +97,11 @@ mod tests {
     fn circles_and_long_ways_are_refused_in_words() {
         let hosts = chain();
         let refused = |n, jump| check(&hosts, &host(n, Some(jump))).expect_err("refused");
-        assert!(refused(1, 1).contains("the way to itself"));
+        assert!(refused(1, 1).contains("its own jump host"));
         assert!(refused(1, 4).starts_with("lab4 is itself reached through lab1"));
-        assert!(refused(5, 4).starts_with("lab5 would be reached through more than 3 hosts"));
-        assert!(refused(1, 5).starts_with("lab4 would be reached through more than 3 hosts"), "others move with it");
-        assert!(refused(5, 9).contains("not registered"));
+        assert!(refused(5, 4).starts_with("lab5 would be reached through more than 3 jump hosts"));
+        assert!(refused(1, 5).starts_with("lab4 would be reached through more than 3 jump hosts"), "others move with it");
+        assert!(refused(5, 9).contains("no longer registered"));
         for (n, jump) in [(5, Some(3)), (4, Some(5)), (4, None), (6, Some(3))] {
             assert_eq!(check(&hosts, &host(n, jump)), Ok(()), "{n} {jump:?}");
         }
@@ -112,7 +112,7 @@ mod tests {
         let hosts = chain();
         assert_eq!(needed(&hosts, &hosts[3]), None);
         let said = needed(&hosts, &hosts[2]).expect("needed");
-        assert_eq!(said, "lab4 is reached through lab3; change its way first");
+        assert_eq!(said, "lab4 is reached through lab3; change its jump host first");
         let two = [hosts, vec![host(6, Some(3))]].concat();
         assert!(needed(&two, &two[2]).is_some_and(|said| said.starts_with("lab4, lab6 are reached through lab3; ")));
     }

@@ -156,7 +156,7 @@ impl ClusterSettings {
         let mut number = |field: &str, value: Option<u64>, least, most, words: &str| {
             check(field, value.map_or(Ok(()), |value| in_range(value, least, most, words)));
         };
-        number("quota", self.quota.map(|q| q.0), 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd advises at most 8 GiB)");
+        number("quota", self.quota.map(|q| q.0), 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd recommends at most 8 GiB)");
         number("auto_compaction_hours", self.auto_compaction_hours.map(u64::from), 0, 720, "0 (off) to 720 hours");
         number("heartbeat_millis", self.heartbeat_millis.map(u64::from), 10, 5000, "10 to 5000 ms");
         number("election_millis", self.election_millis.map(u64::from), 100, 50_000, "100 to 50000 ms");
@@ -189,13 +189,13 @@ impl ClusterSettings {
             }
             (None, Some(_)) => {
                 let least = heartbeat.saturating_mul(5);
-                ("election_millis", format!("at least {least}"), format!("a heartbeat of {heartbeat}"))
+                ("election_millis", format!("at least {least}"), format!("a heartbeat interval of {heartbeat}"))
             }
             _ => return Ok(()),
         };
         check_times(heartbeat, election).map_err(|why| FieldError {
             field: field.to_owned(),
-            message: format!("Use {least_or_most} ms, or change both: {member} keeps {keeps} ms, and {why}"),
+            message: format!("Use {least_or_most} ms, or change both settings: {member} has {keeps} ms, and {why}"),
         })
     }
 
@@ -306,7 +306,7 @@ impl AddMemberParams {
         if self.leave_as_learner && self.members.len() > 1 {
             errors.push(FieldError {
                 field: "members".into(),
-                message: "Choose one host, or let them vote: a cluster takes one learner at a time".into(),
+                message: "Select one host, or add the members as voters: a cluster can have only one learner at a time".into(),
             });
         }
         errors

@@ -12,10 +12,10 @@ pub const NAME_MAX: usize = 63;
 /// A sentence for the field.
 pub fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty() {
-        return Err("Give it a name".into());
+        return Err("Enter a name".into());
     }
     if name.chars().count() > NAME_MAX {
-        return Err(format!("Use at most {NAME_MAX} characters; this has {}", name.chars().count()));
+        return Err(format!("Use at most {NAME_MAX} characters; this name has {}", name.chars().count()));
     }
     if let Some(bad) = name.chars().find(|c| !(c.is_ascii_alphanumeric() || "._-".contains(*c))) {
         return Err(format!("Use letters, digits and . _ - only; {} is not allowed", show_char(bad)));
@@ -43,21 +43,21 @@ fn show_char(c: char) -> String {
 /// A sentence for the field.
 pub fn check_data_dir(path: &str) -> Result<(), String> {
     if !path.starts_with('/') || path.len() > 200 {
-        return Err("Give an absolute path of at most 200 characters, such as /var/lib/etcd".into());
+        return Err("Enter an absolute path of at most 200 characters, such as /var/lib/etcd".into());
     }
     if !path.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
         return Err("Use letters, digits and / . _ - only".into());
     }
     let parts: Vec<&str> = path[1..].split('/').collect();
     if parts.iter().any(|p| p.is_empty() || *p == "." || *p == "..") {
-        return Err("Leave out “//”, “.”, “..” and the slash at the end".into());
+        return Err("Remove “//”, “.”, “..” and the trailing slash".into());
     }
     const SYSTEM: [&str; 12] =
         ["bin", "boot", "dev", "etc", "lib", "lib64", "proc", "root", "run", "sbin", "sys", "usr"];
     // What stands right below these is shared or somebody's home: it would become etcd's alone.
     let shared = matches!(parts[0], "var" | "home") && parts.len() == 2;
     if parts.len() < 2 || SYSTEM.contains(&parts[0]) || shared {
-        return Err(format!("{path} is a place for the system; use a directory of its own, such as /var/lib/etcd"));
+        return Err(format!("{path} is a system location; use a dedicated directory, such as /var/lib/etcd"));
     }
     Ok(())
 }
@@ -80,7 +80,7 @@ pub fn check_address(address: &str) -> Result<(), String> {
     if address.len() <= 253 && !all_numeric && address.split('.').all(label_ok) {
         Ok(())
     } else {
-        Err("Give a host name or an IP address, such as db1.example.net or 10.0.0.11".into())
+        Err("Enter a host name or an IP address, such as db1.example.net or 10.0.0.11".into())
     }
 }
 
@@ -132,14 +132,14 @@ pub(crate) fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
         return Ok((text, None));
     }
     let (address, tail) = match text.strip_prefix('[') {
-        Some(inner) => inner.split_once(']').ok_or("The bracket of the IPv6 address is not closed")?,
+        Some(inner) => inner.split_once(']').ok_or("The IPv6 address has no closing bracket")?,
         None => text.split_at(text.find(':').unwrap_or(text.len())),
     };
     if tail.is_empty() {
         return Ok((address, None));
     }
     let port = tail.strip_prefix(':').and_then(|port| port.parse().ok()).filter(|&port| port > 0);
-    Ok((address, Some(port.ok_or("The port is a number from 1 to 65535")?)))
+    Ok((address, Some(port.ok_or("The port must be a number from 1 to 65535")?)))
 }
 
 /// `address` as it stands in a URL's authority: IPv6 in brackets.

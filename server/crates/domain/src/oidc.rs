@@ -119,10 +119,10 @@ pub fn read_role_lines(text: &str) -> Result<Vec<GroupRole>, String> {
         let wrong = |why: String| format!("Line {}: {why}", at + 1);
         let (group, role) = line
             .rsplit_once('=')
-            .ok_or_else(|| wrong("write it as “group = role”, such as “ops = operator”".into()))?;
+            .ok_or_else(|| wrong("use the format “group = role”, such as “ops = operator”".into()))?;
         let role = role.trim().parse().map_err(&wrong)?;
         match group.trim() {
-            "" => return Err(wrong("the group has no name".into())),
+            "" => return Err(wrong("the group name is missing".into())),
             group => roles.push(GroupRole { group: group.to_owned(), role }),
         }
     }

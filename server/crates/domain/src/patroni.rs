@@ -54,14 +54,14 @@ impl PatroniScope {
             return None;
         }
         let then = if *failsafe_mode {
-            "its primary stays only while it reaches all its replicas (failsafe_mode)"
+            "its primary keeps running only while it can reach all replicas (failsafe_mode)"
         } else {
-            "its primary is demoted: PostgreSQL takes no writes until etcd does"
+            "its primary will be demoted, and PostgreSQL will reject writes until etcd accepts them again"
         };
         let (name, group) = (self.name(), self.group.map(|group| format!(" --group {group}")).unwrap_or_default());
         Some(format!(
-            "Patroni's {name} waits {retry_timeout} s for etcd, and writes may stop for {gap} s: {then}. \
-             `patronictl pause {scope}{group}` before keeps it as it is."
+            "Patroni cluster {name} waits {retry_timeout} s for etcd, but writes may stop for {gap} s: {then}. \
+             To prevent a demotion, run `patronictl pause {scope}{group}` first."
         ))
     }
 }
@@ -73,7 +73,7 @@ pub fn warnings(scopes: &[PatroniScope], gap: Gap) -> Vec<String> {
         Gap::ForGood if scopes.is_empty() => Vec::new(),
         Gap::ForGood => {
             let names: Vec<String> = scopes.iter().map(PatroniScope::name).collect();
-            vec![format!("Patroni keeps {} here: without this cluster PostgreSQL has no primary.", names.join(", "))]
+            vec![format!("Patroni stores the state of {} in this cluster. Without it, PostgreSQL has no primary.", names.join(", "))]
         }
     }
 }

@@ -56,43 +56,45 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
             name,
             pass_or(trusted, Verdict::Fail),
             if trusted { "host key trusted" } else { "host key not trusted" },
-            "Compare the fingerprint with the one on the host and trust it on the host's page",
+            "Compare the fingerprint with the key on the host, then trust the key on the host's page",
         ),
         check(
             "root",
             name,
             pass_or(facts.root, Verdict::Fail),
-            if facts.root { "root reached" } else { "root not reached" },
-            "Let this login become root with sudo (all commands), or use the login root; a password can be kept sealed",
+            if facts.root { "root access available" } else { "no root access" },
+            "Allow this login to run all commands with sudo, or log in as root. A sudo password can be stored \
+             encrypted",
         ),
         check(
             "arch",
             name,
             pass_or(facts.arch.is_some(), Verdict::Fail),
             facts.machine.clone(),
-            "etcd releases exist for x86_64 and aarch64; choose another host",
+            "etcd releases are available for x86_64 and aarch64; select another host",
         ),
         check(
             "systemd",
             name,
             pass_or(facts.systemd.is_some(), Verdict::Fail),
             facts.systemd.map_or("not running as PID 1".to_owned(), |v| format!("systemd {v}")),
-            "The console runs etcd as a systemd unit; choose a host with systemd",
+            "The console runs etcd as a systemd unit; select a host with systemd",
         ),
         selinux(name, facts),
         check(
             "clock",
             name,
             pass_or(facts.clock_offset_millis.abs() <= CLOCK_OFFSET_MAX_MILLIS, Verdict::Warn),
-            format!("{} ms against the console", facts.clock_offset_millis),
-            "Let chrony or systemd-timesyncd set the clock; etcd warns above one second, leases and logs suffer",
+            format!("{} ms offset from the console", facts.clock_offset_millis),
+            "Synchronize the clock with chrony or systemd-timesyncd. etcd warns about offsets above one \
+             second, which affect leases and logs",
         ),
         check(
             "memory",
             name,
             pass_or(facts.memory.0 >= 1 << 30, Verdict::Warn),
             mib(facts.memory.0),
-            "etcd wants 2 GiB or more for anything but a trial",
+            "etcd needs at least 2 GiB, except for testing",
         ),
     ]
 }
@@ -100,13 +102,13 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
 fn selinux(name: &str, facts: &HostFacts) -> Check {
     let config = match facts.selinux_config.as_str() {
         "" => String::new(),
-        word => format!(", /etc/selinux/config says {word}"),
+        word => format!(", {word} in /etc/selinux/config"),
     };
     let (verdict, answer) = match facts.selinux.to_ascii_lowercase().as_str() {
         "enforcing" => (Verdict::Fail, format!("enforcing{config}")),
         "permissive" => (Verdict::Warn, format!("permissive{config}")),
         _ if facts.selinux_config.eq_ignore_ascii_case("enforcing") => {
-            (Verdict::Warn, format!("{} now{config}: it will enforce after a reboot", facts.selinux))
+            (Verdict::Warn, format!("currently {}{config}: it will be enforcing after a reboot", facts.selinux))
         }
         word => (Verdict::Pass, format!("{word}{config}")),
     };
@@ -115,7 +117,8 @@ fn selinux(name: &str, facts: &HostFacts) -> Check {
         name,
         verdict,
         answer,
-        "The guide wants SELinux disabled: set SELINUX=disabled in /etc/selinux/config and reboot. The console never changes it by itself",
+        "Disable SELinux: set SELINUX=disabled in /etc/selinux/config and reboot. The console never changes \
+         this setting",
     )
 }
 
@@ -127,13 +130,13 @@ fn disk_check(name: &str, disk: &DiskLatency) -> Check {
         name,
         pass_or(disk.mean_micros <= DISK_SLOW_MICROS, Verdict::Warn),
         format!(
-            "{} synced writes of 2 KiB for {}: mean {}, worst {}",
+            "{} synchronous writes of 2 KiB for {}: mean {}, max {}",
             disk.writes,
             disk.dir,
             ms(disk.mean_micros),
             ms(disk.max_micros)
         ),
-        "etcd wants its log synced in less than 10 ms; use a local SSD for the data directory",
+        "etcd needs a WAL fsync latency below 10 ms; use a local SSD for the data directory",
     )
 }
 

@@ -100,7 +100,7 @@ impl Problem {
 
     /// Input with several wrong fields; `fields` must not be empty.
     pub fn invalid(fields: Vec<FieldError>) -> Self {
-        let title = fields.first().map_or_else(|| "The input is not valid".to_owned(), |f| f.message.clone());
+        let title = fields.first().map_or_else(|| "Invalid input".to_owned(), |f| f.message.clone());
         Self { kind: ProblemKind::Invalid, title, detail: String::new(), fields }
     }
 

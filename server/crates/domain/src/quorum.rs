@@ -44,15 +44,15 @@ impl Tolerance {
     pub fn advice(voters: usize) -> Option<String> {
         match voters {
             0 => Some("A cluster needs at least one member".into()),
-            1 => Some("One member cannot be lost: every restart of it stops the cluster. Use three.".into()),
-            2 => Some("Two members are worse than one: losing either stops writes. Use three.".into()),
+            1 => Some("A single member tolerates no failures: every restart stops the cluster. Use three members.".into()),
+            2 => Some("Two members are less reliable than one: a failure of either stops writes. Use three members.".into()),
             n if n % 2 == 0 => Some(format!(
-                "{n} members can lose no more than {} members can ({}), and every write needs one more vote. Use an odd \
-                 number.",
+                "{n} members tolerate no more failures than {} members ({}), and every write needs one more \
+                 vote. Use an odd number.",
                 n - 1,
                 Self::of(n, n).can_lose()
             )),
-            n if n > 7 => Some(format!("{n} voters slow every write; etcd advises at most seven.")),
+            n if n > 7 => Some(format!("{n} voters slow down every write; etcd recommends at most seven.")),
             _ => None,
         }
     }
@@ -75,7 +75,8 @@ mod tests {
     fn advice_names_even_and_tiny_clusters_only() {
         let advised: Vec<usize> = (0..10).filter(|&n| Tolerance::advice(n).is_some()).collect();
         assert_eq!(advised, [0, 1, 2, 4, 6, 8, 9]);
-        let even = "6 members can lose no more than 5 members can (2), and every write needs one more vote. Use an odd number.";
+        let even = "6 members tolerate no more failures than 5 members (2), and every write needs one more vote. Use an \
+         odd number.";
         assert_eq!(Tolerance::advice(6).as_deref(), Some(even));
     }
 

@@ -178,7 +178,7 @@ impl Snapshot {
     pub fn unreadable(&self) -> Option<String> {
         match self.is_good() {
             true => self.locked.then(|| LOCKED.to_owned()),
-            false if self.problem.is_empty() => Some("it is not whole".to_owned()),
+            false if self.problem.is_empty() => Some("the snapshot is incomplete".to_owned()),
             false => Some(self.problem.clone()),
         }
     }
@@ -198,8 +198,8 @@ impl Snapshot {
     pub fn lost_after(&self) -> String {
         match (self.taken_at(), self.revision) {
             (Some(at), _) => format!("after {}", at.to_utc_text()),
-            (None, Some(revision)) => format!("after its revision {revision}"),
-            (None, None) => "since it was taken, and nobody knows when that was".to_owned(),
+            (None, Some(revision)) => format!("after revision {revision}"),
+            (None, None) => "since the snapshot was taken (time unknown)".to_owned(),
         }
     }
 
@@ -211,7 +211,8 @@ impl Snapshot {
 
 /// Why nothing but a download becomes of an encrypted one.
 const LOCKED: &str =
-    "it is encrypted, and the console keeps no identity that decrypts it: give its vault the age identity first";
+    "the snapshot is encrypted, and the console has no identity to decrypt it: add the age identity to its \
+     backup storage first";
 
 /// What lies beside a snapshot in its vault as JSON: whoever finds the vault needs no console to use it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -54,7 +54,7 @@ pub struct RotateSshKeyParams {
 pub fn check_socket(path: &str) -> Result<(), String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
     if !path.starts_with('/') || path.len() > 107 || !path.chars().all(plain) {
-        return Err("Give the absolute path of the agent's socket: letters, digits and / . _ -, at most 107".into());
+        return Err("Enter the absolute path of the agent socket: at most 107 letters, digits and / . _ -".into());
     }
     Ok(())
 }

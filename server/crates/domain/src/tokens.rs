@@ -51,10 +51,10 @@ impl TokenExpiry {
             Self::At(at) => at,
         };
         if end <= now {
-            return Err("A token ends after now; choose a later day".to_owned());
+            return Err("The expiry must be in the future; choose a later date".to_owned());
         }
         if end > now.plus_millis(i64::from(DAYS_MAX) * DAY_MILLIS) {
-            return Err(format!("A token is good for at most {DAYS_MAX} days; choose an earlier day, or never"));
+            return Err(format!("A token can be valid for at most {DAYS_MAX} days; choose an earlier date, or no expiry"));
         }
         Ok(Some(end))
     }
@@ -69,7 +69,7 @@ impl FromStr for TokenExpiry {
         let day = || Timestamp::from_utc_date(text).map(|day| Self::At(day.plus_millis(DAY_MILLIS - 1)));
         let never = (text == "never").then_some(Self::Never);
         never.or_else(days).or_else(day).ok_or_else(|| {
-            format!("'{text}' is no end of a token; use days such as 90d, a date such as 2027-02-28, or never")
+            format!("Invalid token expiry '{text}'; use days such as 90d, a date such as 2027-02-28, or never")
         })
     }
 }

@@ -218,7 +218,7 @@ pub fn check_user_name(name: &str) -> Result<(), String> {
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c));
     if NOT_PEOPLE.iter().any(|taken| taken.eq_ignore_ascii_case(name)) {
-        return Err(format!("In the audit trail {name} is not a person; choose another name"));
+        return Err(format!("The name {name} is reserved for the audit log; choose another name"));
     }
     if ok { Ok(()) } else { Err("Use 2 to 40 letters, digits or . _ - @, starting with a letter or digit".into()) }
 }
@@ -229,7 +229,7 @@ pub fn check_user_name(name: &str) -> Result<(), String> {
 /// A sentence for the field.
 pub fn check_password_length(password: &str) -> Result<(), String> {
     match password.chars().count() {
-        n if n < PASSWORD_MIN => Err(format!("Use at least {PASSWORD_MIN} characters; {n} so far")),
+        n if n < PASSWORD_MIN => Err(format!("Use at least {PASSWORD_MIN} characters; this password has {n}")),
         n if n > PASSWORD_MAX => Err(format!("Use at most {PASSWORD_MAX} characters")),
         _ => Ok(()),
     }

@@ -78,7 +78,7 @@ impl FromStr for Version {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("“{text}” is not a version; write it as 3.5.16");
+        let wrong = || format!("Invalid version “{text}”; use the format 3.5.16");
         let mut parts = text
             .strip_prefix('v')
             .unwrap_or(text)
@@ -167,14 +167,14 @@ const MARKS: [(Version, Version, Mark); 9] = [
     (
         Version::new(3, 5, 0),
         Version::new(3, 5, 3),
-        Mark { severity: Severity::DataLoss, text: "Members can disagree after a crash (fixed in 3.5.3)" },
+        Mark { severity: Severity::DataLoss, text: "Members can have inconsistent data after a crash (fixed in 3.5.3)" },
     ),
     (
         Version::new(3, 5, 0),
         Version::new(3, 5, 5),
         Mark {
             severity: Severity::DataLoss,
-            text: "A one-member cluster can lose an acknowledged write (fixed in 3.5.5)",
+            text: "A single-member cluster can lose an acknowledged write (fixed in 3.5.5)",
         },
     ),
     (
@@ -182,7 +182,7 @@ const MARKS: [(Version, Version, Mark); 9] = [
         Version::new(3, 5, 6),
         Mark {
             severity: Severity::DataLoss,
-            text: "A crash during defragmentation can make revisions drift (fixed in 3.5.6)",
+            text: "A crash during defragmentation can cause inconsistent revisions (fixed in 3.5.6)",
         },
     ),
     (
@@ -190,7 +190,8 @@ const MARKS: [(Version, Version, Mark); 9] = [
         Version::new(3, 5, 20),
         Mark {
             severity: Severity::Avoid,
-            text: "A promoted learner is not saved in the v3 store: go to 3.5.32 or later before 3.6 (fixed in 3.5.20)",
+            text: "A learner's promotion is not saved in the v3 store: upgrade to 3.5.32 or later before upgrading \
+             to 3.6 (fixed in 3.5.20)",
         },
     ),
     (

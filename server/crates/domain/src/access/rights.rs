@@ -60,7 +60,7 @@ impl FromStr for ClusterRole {
         Self::ALL
             .into_iter()
             .find(|role| role.as_str() == text)
-            .ok_or_else(|| format!("'{text}' is not a role in a cluster; use none, viewer, operator or admin"))
+            .ok_or_else(|| format!("Invalid cluster role '{text}'; use none, viewer, operator or admin"))
     }
 }
 

@@ -140,7 +140,7 @@ impl ClusterView {
         let votes = format!("{} of {} voters", t.healthy, t.voters);
         match reason {
             HealthReason::Healthy => format!("Healthy: {votes}, can lose {}", t.can_lose()),
-            HealthReason::NotPolled => "Not seen yet".to_owned(),
+            HealthReason::NotPolled => "Not polled yet".to_owned(),
             HealthReason::Unreachable => {
                 let error = self.voters().find_map(MemberView::connection_error);
                 format!("Unreachable: {}", error.unwrap_or_else(|| self.reachable_text()))
@@ -151,7 +151,7 @@ impl ClusterView {
             }
             HealthReason::Electing => "Electing a leader".to_owned(),
             HealthReason::Alarm => format!("Alarm: {}", self.alarms.first().map_or("", String::as_str)),
-            HealthReason::VoterDown if t.can_lose() == 0 => format!("At risk: {votes}, the next loss stops writes"),
+            HealthReason::VoterDown if t.can_lose() == 0 => format!("At risk: {votes}, one more failure stops writes"),
             HealthReason::VoterDown => format!("At risk: {votes}, can lose {}", t.can_lose()),
             HealthReason::LearnerDown => {
                 let learner = self.members.iter().find(|m| m.reachability != Reachability::Answering);

@@ -49,8 +49,8 @@ impl Layout {
 
     fn why(&self) -> String {
         match self.not_here.as_str() {
-            "" => "the console does not know how its etcd is started".to_owned(),
-            why => format!("not here, because {why}"),
+            "" => "the console cannot determine how etcd is started on this host".to_owned(),
+            why => why.to_owned(),
         }
     }
 }

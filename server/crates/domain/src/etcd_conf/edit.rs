@@ -20,7 +20,7 @@ pub fn with_settings(text: &str, settings: &[(&str, Setting)]) -> Result<String,
         match places.as_slice() {
             [] => lines.push(wanted),
             [at] if goes_on(lines[at + 1..].iter().map(String::as_str)) => {
-                return Err(format!("{key} goes over several lines, which the console does not change"));
+                return Err(format!("{key} spans several lines, which the console cannot edit"));
             }
             [at] => lines[*at] = wanted,
             _ => return Err(format!("{key} is set twice")),

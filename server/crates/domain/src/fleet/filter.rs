@@ -35,10 +35,10 @@ impl SavedFilter {
         let mut wrong = Vec::new();
         let mut say = |field: &str, message: String| wrong.push(FieldError { field: field.into(), message });
         if !line(&name, NAME_MAX) {
-            say("name", format!("A name has 1 to {NAME_MAX} characters"));
+            say("name", format!("The name must have 1 to {NAME_MAX} characters"));
         }
         if !line(&query, QUERY_MAX) {
-            say("query", format!("A filter has 1 to {QUERY_MAX} characters"));
+            say("query", format!("The filter must have 1 to {QUERY_MAX} characters"));
         }
         if wrong.is_empty() { Ok(Self { name, query }) } else { Err(wrong) }
     }

@@ -76,17 +76,17 @@ impl NewMaintenance {
         let mut wrong = Vec::new();
         let mut say = |field: &str, message: String| wrong.push(FieldError { field: field.into(), message });
         if self.until <= from {
-            say("until", "The end lies after the beginning, and is still to come".into());
+            say("until", "The end must be in the future and after the start".into());
         } else if self.until > from.plus_millis(LONGEST_DAYS * DAY) {
-            say("until", format!("It lasts {LONGEST_DAYS} days at most; set it again when that is not enough"));
+            say("until", format!("A maintenance window can last at most {LONGEST_DAYS} days; set another one if you need more time"));
         }
         if from > now.plus_millis(AHEAD_DAYS * DAY) {
-            say("from", format!("It is planned {AHEAD_DAYS} days ahead at most"));
+            say("from", format!("The start can be at most {AHEAD_DAYS} days in the future"));
         }
         if reason.is_empty() {
-            say("reason", "Say why: others read it where they are kept off".into());
+            say("reason", "Enter a reason. It is shown to users who are blocked by the maintenance window".into());
         } else if reason.chars().count() > REASON_MAX || reason.chars().any(char::is_control) {
-            say("reason", format!("The reason is one line of at most {REASON_MAX} characters"));
+            say("reason", format!("The reason must be one line of at most {REASON_MAX} characters"));
         }
         if wrong.is_empty() { Ok(Maintenance { from, until: self.until, reason, actor, user }) } else { Err(wrong) }
     }

@@ -89,7 +89,7 @@ pub struct BadEscape {
 
 impl fmt::Display for BadEscape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the backslash after {} bytes begins neither \\\\ nor \\xNN", self.at)
+        write!(f, "invalid escape sequence at byte offset {}; use \\\\ or \\xNN", self.at)
     }
 }
 
@@ -142,7 +142,7 @@ impl<'de> Deserialize<'de> for Key {
 #[cfg(feature = "openapi")]
 impl utoipa::PartialSchema for Key {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
-        crate::wide::string_schema("Bytes as text: UTF-8 as it is, `\\\\` for a backslash, `\\xNN` for any other byte.")
+        crate::wide::string_schema("Bytes encoded as text: UTF-8 unchanged, `\\\\` for a backslash, `\\xNN` for any other byte.")
     }
 }
 #[cfg(feature = "openapi")]

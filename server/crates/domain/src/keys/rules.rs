@@ -58,7 +58,7 @@ impl KeyRule {
 
     /// What is wrong with it; none for a good one.
     pub fn problem(&self) -> Option<String> {
-        (self.prefix.0.len() > KEY_MAX).then(|| format!("A prefix has at most {KEY_MAX} bytes"))
+        (self.prefix.0.len() > KEY_MAX).then(|| format!("A prefix can have at most {KEY_MAX} bytes"))
     }
 }
 
@@ -124,13 +124,13 @@ impl KeySettings {
     /// The field that is wrong, and why; none for good ones.
     pub fn problem(&self) -> Option<(&'static str, String)> {
         if self.masked.len() > MASKED_MAX {
-            return Some(("masked", format!("There are at most {MASKED_MAX} masked prefixes")));
+            return Some(("masked", format!("Use at most {MASKED_MAX} masked prefixes")));
         }
         if self.masked.iter().any(|prefix| prefix.0.len() > KEY_MAX) {
-            return Some(("masked", format!("A prefix has at most {KEY_MAX} bytes")));
+            return Some(("masked", format!("A prefix can have at most {KEY_MAX} bytes")));
         }
         if !(1..=UNDO_HOURS_MAX).contains(&self.undo_hours) {
-            return Some(("undo_hours", format!("Changes can be taken back for 1 to {UNDO_HOURS_MAX} hours")));
+            return Some(("undo_hours", format!("The undo period must be 1 to {UNDO_HOURS_MAX} hours")));
         }
         None
     }

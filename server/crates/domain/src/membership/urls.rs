@@ -52,7 +52,7 @@ impl UpdateUrlsParams {
                 return Err("Another member has this URL".to_owned());
             }
             if port(url) == port(other) {
-                return Err("Peers and clients need two ports".to_owned());
+                return Err("The peer port and the client port must differ".to_owned());
             }
             Ok(())
         };
@@ -73,9 +73,9 @@ impl UpdateUrlsParams {
 /// Checks a URL at which others reach a member: scheme, host and port as etcd writes them, and nothing else.
 fn check_url(url: &str, scheme: &str) -> Result<(), String> {
     if !url.starts_with(&format!("{scheme}://")) {
-        return Err(format!("This cluster speaks {scheme}: begin with {scheme}://"));
+        return Err(format!("This cluster uses {scheme}: the URL must start with {scheme}://"));
     }
-    let example = || format!("Give host and port and nothing else, such as {scheme}://10.0.0.11:2380");
+    let example = || format!("Enter only the scheme, host and port, such as {scheme}://10.0.0.11:2380");
     let (address, port) = split_url(url).map_err(|_| example())?;
     check_address(&address).map_err(|_| example())?;
     // etcd compares URLs letter by letter: brackets and digits have to be as it writes them.
@@ -83,7 +83,7 @@ fn check_url(url: &str, scheme: &str) -> Result<(), String> {
         return Err(example());
     }
     if address == "localhost" {
-        return Err("Others cannot reach localhost; give the address that the other hosts use".into());
+        return Err("Other hosts cannot reach localhost; enter the address that they use".into());
     }
     if address.parse::<IpAddr>().is_ok() {
         check_member_address(&address)?;
@@ -117,14 +117,14 @@ pub fn listen_urls(present: &str, from: &str, to: &str) -> Result<String, String
         }
     }
     if !moved {
-        return Err(format!("it listens at {present}, and not at the port of {from}"));
+        return Err(format!("the member listens on {present}, which does not include the port of {from}"));
     }
     let reached = |url: &String| {
         let there = |host: &str| everywhere(host) || host == new || new == was || !is_ip(&new);
         split_url(url).is_ok_and(|(host, at)| at == port && !is_loopback(&host) && there(&host))
     };
     if !urls.iter().any(reached) {
-        return Err(format!("it listens at {present}, from which it cannot be told where {to} is"));
+        return Err(format!("the member listens on {present}, from which the listen URL for {to} cannot be derived"));
     }
     Ok(urls.join(","))
 }
@@ -208,7 +208,7 @@ mod tests {
         }
         let client = |message: &str| vec![("client_url".to_owned(), message.to_owned())];
         assert_eq!(errors("", "http://10.0.0.2:2379"), client("Another member has this URL"));
-        assert_eq!(errors("", PEER), client("Peers and clients need two ports"));
+        assert_eq!(errors("", PEER), client("The peer port and the client port must differ"));
     }
 
     #[test]

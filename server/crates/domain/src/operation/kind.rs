@@ -121,7 +121,7 @@ kinds! {
     FinishRemoval(FinishRemovalParams) = "finish_removal", "Finish a removal", DANGEROUS;
     ImportKeys(ImportKeysParams) = "import_keys", "Import keys", KEYS;
     InstallCluster(InstallParams) = "install_cluster", "Install a cluster", Traits { version: 2, ..DANGEROUS };
-    MoveLeader(MemberParams) = "move_leader", "Move the leader", GUARDED;
+    MoveLeader(MemberParams) = "move_leader", "Transfer leadership", GUARDED;
     PromoteMember(MemberParams) = "promote_member", "Promote a learner", GUARDED;
     RemoveMember(RemoveMemberParams) = "remove_member", "Remove a member", DANGEROUS;
     RepairDrift(RepairParams) = "repair_drift", "Repair the configuration", DANGEROUS;
@@ -129,7 +129,7 @@ kinds! {
     RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", Traits { takes_over: true, ..RESTORE };
     RestoreInPlace(RestoreInPlaceParams) = "restore_in_place", "Restore a snapshot", RESTORE;
     RestoreNew(RestoreNewParams) = "restore_new", "Restore to a new cluster", RESTORE;
-    ReturnFromRestore(ReturnParams) = "return_from_restore", "Bring back what was there before a restore", RESTORE;
+    ReturnFromRestore(ReturnParams) = "return_from_restore", "Revert a restore", RESTORE;
     RollingRestart(RestartParams) = "rolling_restart", "Restart members", DANGEROUS;
     RotateSshKey(RotateSshKeyParams) = "rotate_ssh_key", "Rotate the SSH key", DANGEROUS;
     ShrinkCluster(ShrinkParams) = "shrink_cluster", "Shrink a cluster", DANGEROUS;

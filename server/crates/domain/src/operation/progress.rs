@@ -40,7 +40,7 @@ impl Progress {
     pub fn apply(&mut self, step: usize, kind: LogKind) -> Result<(), String> {
         use {LogKind as K, OperationState as O, StepState as S};
         let illegal =
-            |p: &Self| format!("{} of step {step} while {} ({:?})", kind.as_str(), p.state.as_str(), p.steps.get(step));
+            |p: &Self| format!("invalid log entry {} for step {step} in state {} ({:?})", kind.as_str(), p.state.as_str(), p.steps.get(step));
         let Some(&now) = self.steps.get(step) else { return Err(illegal(self)) };
         let (new_step, new_state) = match (kind, self.state, now) {
             // Running again is how a crash between "started" and its end shows; the effect is observed first.

@@ -18,11 +18,11 @@ pub fn install_checks(host: &HostSummary, facts: &HostFacts, params: &InstallPar
         name,
         pass_or(!claimed, Verdict::Fail),
         match (&host.operation, &host.cluster) {
-            (Some(operation), _) => format!("claimed by operation {operation}"),
+            (Some(operation), _) => format!("locked by operation {operation}"),
             (None, Some(cluster)) => format!("already a member of {cluster}"),
-            (None, None) => "carries no cluster".into(),
+            (None, None) => "not in a cluster".into(),
         },
-        "Choose another host, or wait until the other operation has ended",
+        "Select another host, or wait for the other operation to finish",
     ));
     checks.extend(place::checks(name, facts, &params.data_dir, [params.client_port, params.peer_port]));
     checks.push(check(
@@ -30,11 +30,11 @@ pub fn install_checks(host: &HostSummary, facts: &HostFacts, params: &InstallPar
         name,
         pass_or(facts.addresses.iter().any(|a| a == address), Verdict::Fail),
         if facts.addresses.iter().any(|a| a == address) {
-            format!("{address} is its own")
+            format!("{address} is assigned to this host")
         } else {
-            format!("{address} is not among its own: {}", facts.addresses.join(", "))
+            format!("{address} is not assigned to this host, which has: {}", facts.addresses.join(", "))
         },
-        "A member listens on its address, so it must be one of the host's own",
+        "The member listens on this address; use an address that is assigned to the host",
     ));
     checks.push(source::source_check(name, facts, params));
     checks
@@ -51,7 +51,7 @@ fn latency_check(name: &str, disk: &DiskLatency, data_dir: &str) -> Check {
         name,
         Verdict::Warn,
         format!("not measured for {data_dir}, only for {}", disk.dir),
-        "etcd wants its log synced in less than 10 ms; see that this directory lies on a local SSD",
+        "etcd needs a WAL fsync latency below 10 ms; make sure that this directory is on a local SSD",
     )
 }
 

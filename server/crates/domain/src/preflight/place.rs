@@ -16,8 +16,9 @@ pub(super) fn checks(name: &str, facts: &HostFacts, data_dir: &str, ports: [u16;
             "etcd_running",
             name,
             pass_or(!etcd.running, Verdict::Fail),
-            if etcd.running { "etcd runs here already" } else { "no etcd running" },
-            "A running etcd is never touched: choose another host, or stop it yourself if it is not needed",
+            if etcd.running { "etcd is already running" } else { "etcd is not running" },
+            "The console does not replace a running etcd. Select another host, or stop etcd manually if it is \
+             not needed",
         ),
         unit(name, etcd),
         check(
@@ -25,12 +26,13 @@ pub(super) fn checks(name: &str, facts: &HostFacts, data_dir: &str, ports: [u16;
             name,
             pass_or(!etcd.data_dir_has_member, Verdict::Fail),
             match (etcd.data_dir_has_member, etcd.data_dir_exists, etcd.data_dir_is_mount) {
-                (true, ..) => format!("{data_dir} holds member/ or wal/ of an earlier etcd"),
-                (_, true, true) => format!("{data_dir} is a mount point and empty of etcd"),
-                (_, true, false) => format!("{data_dir} exists and is empty of etcd"),
-                _ => format!("{data_dir} will be made"),
+                (true, ..) => format!("{data_dir} contains existing etcd data (member/ or wal/)"),
+                (_, true, true) => format!("{data_dir} is a mount point and contains no etcd data"),
+                (_, true, false) => format!("{data_dir} exists and contains no etcd data"),
+                _ => format!("{data_dir} will be created"),
             },
-            "Data of an earlier etcd is never touched: choose another data directory or host, or move it away yourself",
+            "The console does not overwrite existing etcd data. Select another data directory or host, or move \
+             the data manually",
         ),
     ];
     for port in ports {
@@ -43,7 +45,7 @@ pub(super) fn checks(name: &str, facts: &HostFacts, data_dir: &str, ports: [u16;
                 Some(p) => format!("in use by {}", p.process.as_deref().unwrap_or("another process")),
                 None => "free".into(),
             },
-            "Stop what listens there, or choose another port",
+            "Stop the process that listens on this port, or use another port",
         ));
     }
     checks.push(check(
@@ -51,14 +53,14 @@ pub(super) fn checks(name: &str, facts: &HostFacts, data_dir: &str, ports: [u16;
         name,
         pass_or(facts.data_free.0 >= DATA_FREE_MIN, Verdict::Fail),
         format!("{} free for {data_dir}", mib(facts.data_free.0)),
-        "etcd needs 1 GiB at least, better three times its quota: free some space or choose another directory",
+        "etcd needs at least 1 GiB, preferably three times its quota. Free up space or use another directory",
     ));
     checks.push(check(
         "bin_free",
         name,
         pass_or(facts.bin_free.0 >= BIN_FREE_MIN, Verdict::Fail),
         format!("{} free for /usr/bin", mib(facts.bin_free.0)),
-        "The binaries need 200 MiB while they are unpacked",
+        "Extracting the binaries requires 200 MiB",
     ));
     checks
 }
@@ -72,26 +74,29 @@ fn unit(name: &str, etcd: &EtcdFacts) -> Check {
     match (etcd.unit_load.as_deref(), etcd.unit_path.as_deref()) {
         (Some("masked"), _) => failed(
             "etcd.service is masked".into(),
-            "systemd starts no masked unit: find out who masked it, then run systemctl unmask etcd.service",
+            "systemd cannot start a masked unit. Find out why it was masked, then run systemctl unmask \
+             etcd.service",
         ),
         (_, Some(path)) if !own(path) => failed(
-            format!("systemd reads etcd.service from {path}"),
-            "It would hide the unit that the console writes to /usr/lib/systemd/system: take it away, then run systemctl daemon-reload",
+            format!("systemd loads etcd.service from {path}"),
+            "This file would override the unit that the console writes to /usr/lib/systemd/system. Remove it, \
+             then run systemctl daemon-reload",
         ),
         _ if !foreign.is_empty() => failed(
-            format!("changed by {}", foreign.join(", ")),
-            "It would change how etcd runs behind the console's back: take it away, then run systemctl daemon-reload",
+            format!("overridden by {}", foreign.join(", ")),
+            "Drop-in files change how etcd runs without the console's knowledge. Remove them, then run \
+             systemctl daemon-reload",
         ),
         (_, Some(_)) => {
             let answer = match etcd.unit_file() {
                 (LOCAL_UNIT_PATH, None) => {
-                    format!("the package's stays; the console's goes to {LOCAL_UNIT_PATH} and hides it")
+                    format!("the packaged unit is kept; the console's unit in {LOCAL_UNIT_PATH} will override it")
                 }
-                (path, _) => format!("an install replaces {path}; undo puts it back"),
+                (path, _) => format!("installation replaces {path}; a rollback restores it"),
             };
             check("unit", name, Verdict::Pass, answer, "")
         }
-        (_, None) => check("unit", name, Verdict::Pass, "no other etcd.service in the way", ""),
+        (_, None) => check("unit", name, Verdict::Pass, "no conflicting etcd.service", ""),
     }
 }
 

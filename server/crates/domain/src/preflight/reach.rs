@@ -9,9 +9,9 @@ use crate::{
 
 fn words(reach: PortReach) -> &'static str {
     match reach {
-        PortReach::Open => "answers",
-        PortReach::Refused => "reachable, nothing listens yet",
-        PortReach::Filtered => "no answer in 2 s: filtered",
+        PortReach::Open => "open",
+        PortReach::Refused => "reachable, no listener yet",
+        PortReach::Filtered => "timed out after 2 s (filtered)",
         PortReach::NoRoute => "no route",
     }
 }
@@ -23,7 +23,7 @@ pub fn port_check(from: &str, to: &str, port: u16, reach: PortReach) -> Check {
         &format!("{from} → {to}"),
         pass_or(reach.reachable(), Verdict::Fail),
         format!("port {port}: {}", words(reach)),
-        "Open this port between the hosts, in the firewall of both and in the network between them",
+        "Open this port in the firewalls of both hosts and in the network between them",
     )
 }
 
@@ -34,7 +34,7 @@ pub fn client_port_check(host: &str, address: &str, port: u16, reach: PortReach)
         host,
         pass_or(reach.reachable(), Verdict::Fail),
         format!("{address} port {port} from the console: {}", words(reach)),
-        "Open this port to the console, or let it reach the members through SSH",
+        "Open this port to the console, or connect to the members through SSH",
     )
 }
 
@@ -45,10 +45,11 @@ pub fn forwarding_check(host: &str, port: u16, refusal: Option<&str>) -> Check {
         host,
         pass_or(refusal.is_none(), Verdict::Fail),
         match refusal {
-            None => format!("sshd carries connections to port {port}"),
-            Some(why) => format!("sshd carries nothing to port {port}: {why}"),
+            None => format!("sshd forwards connections to port {port}"),
+            Some(why) => format!("sshd does not forward connections to port {port}: {why}"),
         },
-        "Allow it in the host's sshd_config (AllowTcpForwarding local, PermitOpen) and reload sshd, or let the console reach the members directly",
+        "Allow forwarding in the host's sshd_config (AllowTcpForwarding local, PermitOpen) and reload sshd, or \
+         connect to the members directly",
     )
 }
 

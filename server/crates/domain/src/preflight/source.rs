@@ -32,18 +32,18 @@ fn installed(facts: &HostFacts, wanted: Version) -> Said {
     let answer = match found {
         _ if !missing.is_empty() => format!("missing in /usr/bin: {}", missing.join(", ")),
         Some(version) => format!("/usr/bin/etcd is {version}"),
-        None => "/usr/bin/etcd does not tell its version".to_owned(),
+        None => "/usr/bin/etcd does not report its version".to_owned(),
     };
     let fine = missing.is_empty() && found == Some(wanted);
-    let advice = format!("Put etcd, etcdctl and etcdutl {wanted} in /usr/bin, or let the console bring them");
+    let advice = format!("Install etcd, etcdctl and etcdutl {wanted} in /usr/bin, or let the console install them");
     (super::pass_or(fine, Verdict::Fail), answer, advice)
 }
 
 fn brought(facts: &HostFacts, push: bool) -> Said {
     let (will, advice) = if push {
-        ("will be pushed", "Install tar and gzip")
+        ("will be uploaded by the console", "Install tar and gzip")
     } else {
-        ("will be downloaded", "Install it, or let the console push the binaries")
+        ("will be downloaded", "Install the missing tool, or let the console upload the binaries")
     };
     let needs = [("curl", push || facts.curl), ("tar or gzip", facts.tar)];
     let lacks = needs.into_iter().find(|(_, there)| !there);
@@ -51,10 +51,11 @@ fn brought(facts: &HostFacts, push: bool) -> Said {
         (Some((what, _)), _) => (Verdict::Fail, format!("{what} is missing"), advice.into()),
         (None, Some(version)) if facts.etcd.packaged => (
             Verdict::Warn,
-            format!("replaces {version} of a package, whose next upgrade puts its own in place and restarts etcd"),
-            "Take etcd from the package manager, or remove the package first".into(),
+            format!("replaces packaged etcd {version}; the next package upgrade will overwrite the binaries and \
+             restart etcd"),
+            "Install etcd with the package manager, or remove the package first".into(),
         ),
-        (None, Some(version)) => (Verdict::Pass, format!("replaces {version}; undo puts it back"), String::new()),
+        (None, Some(version)) => (Verdict::Pass, format!("replaces {version}; a rollback restores it"), String::new()),
         (None, None) => (Verdict::Pass, will.into(), String::new()),
     }
 }
@@ -62,22 +63,22 @@ fn brought(facts: &HostFacts, push: bool) -> Said {
 fn packaged(packages: Option<&Packages>, wanted: Version) -> Said {
     let failed = |answer: String, advice: String| (Verdict::Fail, answer, advice);
     let Some(packages) = packages else {
-        let advice = "Let the host download the binaries, or let the console push them";
-        return failed("neither apt nor dnf is here".into(), advice.into());
+        let advice = "Let the host download the binaries, or let the console upload them";
+        return failed("neither apt nor dnf was found".into(), advice.into());
     };
     let manager = packages.manager.name();
     let Some(pins) = packages.of(wanted) else {
         let offered: Vec<String> = packages.releases().iter().map(Version::to_string).collect();
         let answer = match offered.as_slice() {
-            [] => format!("{manager} knows no etcd 3.5 or later"),
+            [] => format!("{manager} has no package for etcd 3.5 or later"),
             offered => format!("{manager} has {}, not {wanted}", offered.join(", ")),
         };
         let refresh = packages.manager.refresh();
-        return failed(answer, format!("Run {refresh} there if it should, or take another version or source"));
+        return failed(answer, format!("Run {refresh} on the host if this version should be available, or select another version or source"));
     };
     let other = |pin: &&Pinned| pin.installed.as_ref().is_some_and(|version| *version != pin.version);
     if let Some(Pinned { name, installed: Some(version), .. }) = pins.iter().find(other) {
-        let advice = format!("Remove it first: {manager} remove {name} (never purge: that deletes /var/lib/etcd)");
+        let advice = format!("Remove the package first: {manager} remove {name} (do not purge it: that deletes /var/lib/etcd)");
         return failed(format!("{name} {version} is installed"), advice);
     }
     let names: Vec<String> = pins.iter().map(|pin| format!("{} {}", pin.name, pin.version)).collect();
@@ -86,10 +87,11 @@ fn packaged(packages: Option<&Packages>, wanted: Version) -> Said {
         (false, _) => (
             Verdict::Warn,
             format!("{names}; {manager} cannot hold them at this version"),
-            "Automatic updates would restart all members at once: install the versionlock plugin, or keep etcd out of them".into(),
+            "Automatic updates would restart all members at once. Install the versionlock plugin, or exclude \
+             etcd from automatic updates".into(),
         ),
-        (true, true) => (Verdict::Pass, format!("{names}, installed already"), String::new()),
-        (true, false) => (Verdict::Pass, format!("{manager} installs {names}"), String::new()),
+        (true, true) => (Verdict::Pass, format!("{names}, already installed"), String::new()),
+        (true, false) => (Verdict::Pass, format!("{manager} will install {names}"), String::new()),
     }
 }
 
@@ -142,10 +144,10 @@ mod tests {
             apt(vec![package("etcd-server", None, versions), package("etcd-client", None, versions)])
         };
         assert_eq!(with(None).0, Verdict::Fail);
-        assert_eq!(with(Some(offers(&["3.4.23-4"]))), (Verdict::Fail, "apt knows no etcd 3.5 or later".into()));
+        assert_eq!(with(Some(offers(&["3.4.23-4"]))), (Verdict::Fail, "apt has no package for etcd 3.5 or later".into()));
         assert_eq!(with(Some(offers(&["3.5.30-2"]))), (Verdict::Fail, "apt has 3.5.30, not 3.5.16".into()));
         let fine = offers(&["3.5.30-2", "3.5.16-4"]);
-        let installs = "apt installs etcd-server 3.5.16-4, etcd-client 3.5.16-4";
+        let installs = "apt will install etcd-server 3.5.16-4, etcd-client 3.5.16-4";
         assert_eq!(with(Some(fine.clone())), (Verdict::Pass, installs.into()));
         assert_eq!(with(Some(Packages { can_hold: false, ..fine.clone() })).0, Verdict::Warn);
         let mut other = fine;

@@ -65,12 +65,12 @@ impl QuorumVerdict {
 
     /// The same for a restart, which changes nothing for long.
     pub fn words_of_restart(&self) -> String {
-        self.words_of("while it is down")
+        self.words_of("during the restart")
     }
 
     fn words_of(&self, then: &str) -> String {
         format!(
-            "{} of {} alive, {}; {then} {} of {} needed, {}",
+            "{} of {} voters healthy, {}; {then} {} of {} needed, {}",
             self.now.healthy,
             self.now.voters,
             spare(self.now),
@@ -89,7 +89,7 @@ impl QuorumVerdict {
 fn spare(t: Tolerance) -> String {
     match (t.has_quorum(), t.can_lose()) {
         (false, _) => "no quorum".into(),
-        (true, 0) => "none to spare".into(),
+        (true, 0) => "no fault tolerance".into(),
         (true, n) => format!("can lose {n}"),
     }
 }
@@ -128,10 +128,10 @@ impl Roster {
             Change::Promote(id) => {
                 let member = self.known(*id)?;
                 if member.role != MemberRole::Learner {
-                    return Err(format!("{} votes already", named(member)));
+                    return Err(format!("{} is already a voter", named(member)));
                 }
                 if !member.healthy {
-                    return Err(format!("{} does not answer; as a voter it would cost a vote", named(member)));
+                    return Err(format!("{} is unreachable; promoting it would reduce fault tolerance", named(member)));
                 }
                 Ok(Tolerance::of(now.voters + 1, now.healthy + 1))
             }
@@ -153,13 +153,13 @@ impl Roster {
             Change::MoveLeader(id) => {
                 let member = self.known(*id)?;
                 if member.role != MemberRole::Voter {
-                    return Err(format!("{} is a learner; only voters lead", named(member)));
+                    return Err(format!("{} is a learner; only a voter can be the leader", named(member)));
                 }
                 if !member.healthy {
-                    return Err(format!("{} does not answer, so it cannot lead", named(member)));
+                    return Err(format!("{} is unreachable, so it cannot become the leader", named(member)));
                 }
                 if self.leader == Some(*id) {
-                    return Err(format!("{} leads already", named(member)));
+                    return Err(format!("{} is already the leader", named(member)));
                 }
                 Ok(now)
             }
@@ -169,12 +169,13 @@ impl Roster {
     /// etcd takes one learner at a time (`--max-learners`), and before 3.5.30 none while a voter is down.
     fn add_learner(&self, now: Tolerance) -> Result<Tolerance, String> {
         if let Some(learner) = self.members.iter().find(|m| m.role == MemberRole::Learner) {
-            return Err(format!("{} is a learner still: promote or remove it first", named(learner)));
+            return Err(format!("{} is still a learner: promote or remove it first", named(learner)));
         }
         let down: Vec<String> = self.voters().filter(|m| !m.healthy).map(named).collect();
         if self.adds_need_all && !down.is_empty() {
             return Err(format!(
-                "{} does not answer, and etcd before 3.5.30 adds no member while a voter is down: replace it instead",
+                "Unreachable: {}. etcd before 3.5.30 cannot add a member while a voter is down; replace the \
+                 failed member instead",
                 down.join(", ")
             ));
         }
@@ -182,7 +183,7 @@ impl Roster {
     }
 
     fn known(&self, id: MemberId) -> Result<&Standing, String> {
-        self.member(id).ok_or_else(|| format!("There is no member {id} in the cluster"))
+        self.member(id).ok_or_else(|| format!("Member {id} not found in the cluster"))
     }
 
     fn loses_quorum(&self, change: &Change, after: Tolerance) -> String {
@@ -192,10 +193,10 @@ impl Roster {
             Change::Restart(id) => format!("Stopping {}", who(id)),
             Change::Promote(id) => format!("Promoting {}", who(id)),
             Change::AddLearner => "Adding a learner".into(),
-            Change::MoveLeader(_) => "Moving the leader".into(),
+            Change::MoveLeader(_) => "Transferring leadership".into(),
         };
         format!(
-            "{doing} would leave {} of {} voters alive, and {} are needed: writes would stop",
+            "{doing} would leave {} of {} voters healthy, but quorum requires {}: writes would stop",
             after.healthy, after.voters, after.quorum
         )
     }
@@ -226,13 +227,13 @@ impl Roster {
 
 fn no_quorum(now: Tolerance) -> String {
     format!(
-        "There is no quorum ({} of {} voters alive, {} needed), so etcd takes no change",
+        "The cluster has no quorum ({} of {} voters healthy, {} needed), so etcd rejects all changes",
         now.healthy, now.voters, now.quorum
     )
 }
 
 fn named(member: &Standing) -> String {
-    if member.name.is_empty() { format!("the member {}", member.id) } else { member.name.clone() }
+    if member.name.is_empty() { format!("member {}", member.id) } else { member.name.clone() }
 }
 
 #[cfg(test)]
@@ -371,16 +372,16 @@ mod tests {
     fn a_healthy_voter_stays_when_one_is_down_and_the_down_one_may_go() {
         let two_of_three = roster(&[UP, UP, DOWN]);
         let refused = two_of_three.judge(&Change::Remove(MemberId(1))).refused.expect("refused");
-        assert_eq!(refused, "Removing m1 would leave 1 of 2 voters alive, and 2 are needed: writes would stop");
+        assert_eq!(refused, "Removing m1 would leave 1 of 2 voters healthy, but quorum requires 2: writes would stop");
         let ruling = two_of_three.judge(&Change::Remove(MemberId(3)));
         assert_eq!(ruling.refused, None);
-        assert_eq!(ruling.words(), "2 of 3 alive, none to spare; after this step 2 of 2 needed, none to spare");
+        assert_eq!(ruling.words(), "2 of 3 voters healthy, no fault tolerance; after this step 2 of 2 needed, no fault tolerance");
     }
 
     #[test]
     fn without_quorum_nothing_is_allowed_and_the_reason_says_so() {
         let ruling = roster(&[UP, DOWN, DOWN]).judge(&Change::Remove(MemberId(3)));
-        assert!(ruling.refused.expect("refused").starts_with("There is no quorum (1 of 3 voters alive, 2 needed)"));
+        assert!(ruling.refused.expect("refused").starts_with("The cluster has no quorum (1 of 3 voters healthy, 2 needed)"));
     }
 
     #[test]
@@ -389,17 +390,17 @@ mod tests {
         let mut down = roster(&[UP, UP, DOWN]);
         assert_eq!(down.judge(&Change::AddLearner).refused, None);
         down.adds_need_all = true;
-        assert!(down.judge(&Change::AddLearner).refused.expect("refused").contains("replace it"));
+        assert!(down.judge(&Change::AddLearner).refused.expect("refused").contains("replace the failed member"));
     }
 
     #[test]
     fn a_promotion_to_an_even_count_costs_nothing_but_says_what_is_needed() {
         let ruling = roster(&[UP, UP, UP, LEARNER]).judge(&Change::Promote(MemberId(4)));
-        assert_eq!(ruling.words(), "3 of 3 alive, can lose 1; after this step 3 of 4 needed, can lose 1");
+        assert_eq!(ruling.words(), "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1");
         assert!(!ruling.costs_the_spare());
         assert!(roster(&[UP, UP, UP]).judge(&Change::Remove(MemberId(1))).costs_the_spare());
         let restart = roster(&[UP, UP, UP]).judge(&Change::Restart(MemberId(1))).words_of_restart();
-        assert_eq!(restart, "3 of 3 alive, can lose 1; while it is down 2 of 3 needed, none to spare");
+        assert_eq!(restart, "3 of 3 voters healthy, can lose 1; during the restart 2 of 3 needed, no fault tolerance");
         assert!(roster(&[UP, (false, false)]).judge(&Change::Promote(MemberId(2))).refused.is_some());
         assert!(roster(&[UP, UP]).judge(&Change::Promote(MemberId(2))).refused.is_some(), "it votes already");
     }

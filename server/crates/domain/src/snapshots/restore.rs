@@ -40,8 +40,8 @@ impl Bump {
     pub fn refused(self) -> Option<String> {
         let number = self.number()?.0;
         match number {
-            0 => Some("Say how many, or choose not to raise them".into()),
-            n if n > MOST => Some(format!("At most {MOST}")),
+            0 => Some("Enter a number of revisions, or select no revision bump".into()),
+            n if n > MOST => Some(format!("Use at most {MOST}")),
             _ => None,
         }
     }

@@ -167,10 +167,10 @@ impl Survivor {
     /// What is not known of it, in words, though its host is reached.
     fn uncounted(&self) -> Option<String> {
         if let Some(why) = self.unread() {
-            return Some(format!("What {} has could not be read ({why})", self.member));
+            return Some(format!("The data of {} could not be read ({why})", self.member));
         }
         let aside = self.reached() && !self.aside.is_empty();
-        aside.then(|| format!("What {} had was set aside by an earlier operation ({})", self.member, self.aside))
+        aside.then(|| format!("The data of {} was moved aside by an earlier operation ({})", self.member, self.aside))
     }
 }
 
@@ -255,21 +255,22 @@ pub fn comes_back(members: &[Survivor], membership: &MembershipDifference, left_
     let unread: Vec<String> = able.iter().filter(|m| m.unread().is_some()).filter_map(|m| m.uncounted()).collect();
     if !unread.is_empty() {
         let begin = match names.as_slice() {
-            [] => "Look at their peer ports and their logs".to_owned(),
+            [] => "Check the peer ports and logs of the running members".to_owned(),
             names => format!("Start etcd on {}", names.join(" and ")),
         };
         return Some(format!(
-            "{begin}: {of} may have their data, which is a majority. {}; if etcd cannot use it either, it ends by itself, and a rescue \
-             is open",
+            "{begin}: {of} may still have their data, which is a majority. {}; if etcd cannot read it either, \
+             etcd exits and quorum recovery becomes available",
             unread.join(". ")
         ));
     }
     Some(match names.as_slice() {
         [] => format!(
-            "{of} run with their data: they elect a leader once they reach each other. Look at their peer ports and their logs"
+            "{of} are running with their data and will elect a leader once they can reach each other. Check \
+             their peer ports and logs"
         ),
         names => format!(
-            "Start etcd on {}: {of} have their data, which is a majority. Nothing is lost that way",
+            "Start etcd on {}: {of} have their data, which is a majority. No data will be lost",
             names.join(" and ")
         ),
     })
@@ -286,8 +287,8 @@ fn mount_first(able: &[&Survivor], of: &str) -> Option<String> {
     let anew = able.iter().filter(|member| away(member) || member.presence == Presence::Stopped);
     let anew: Vec<&str> = anew.map(|member| member.host_name.as_str()).collect();
     Some(format!(
-        "Mount {}, and only then restart etcd on {}: with those disks {of} may have their data, which is a majority. A host whose disk \
-         is gone for good can be left out, and then a rescue is open",
+        "Mount {} first, then restart etcd on {}: with those disks, {of} may still have their data, which is a \
+         majority. If a disk is permanently lost, exclude its host to make quorum recovery available",
         mounts.join(" and "),
         anew.join(" and ")
     ))

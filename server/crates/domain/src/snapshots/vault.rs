@@ -151,20 +151,20 @@ impl NewVault {
         let mut at =
             |field: &str, message: &str| wrong.push(FieldError { field: field.into(), message: message.into() });
         if self.name.trim().is_empty() || self.name.len() > 60 {
-            at("name", "Give it a name of at most 60 characters");
+            at("name", "Enter a name of at most 60 characters");
         }
         match &self.place {
             VaultPlace::Local { directory } => {
                 if !directory.starts_with('/') || directory.split('/').any(|part| part == "..") {
-                    at("directory", "Give an absolute path without '..'");
+                    at("directory", "Enter an absolute path without '..'");
                 }
             }
             VaultPlace::S3 { endpoint, bucket, access_key_id, credentials, ca_certificate, .. } => {
                 if !endpoint.is_empty() && !endpoint.starts_with("https://") && !endpoint.starts_with("http://") {
-                    at("endpoint", "Give a URL that starts with https://");
+                    at("endpoint", "Enter a URL that starts with https://");
                 }
                 if bucket.is_empty() || bucket.contains('/') {
-                    at("bucket", "Give the bucket's name");
+                    at("bucket", "Enter the bucket name");
                 }
                 match (credentials, access_key_id.is_empty()) {
                     (S3Credentials::AccessKey, true) => at("access_key_id", "Enter an access key ID"),
@@ -180,10 +180,10 @@ impl NewVault {
             }
         }
         if self.budget == Some(Wide(0)) {
-            at("budget", "A vault that may hold nothing keeps no snapshot; leave it empty for no bound");
+            at("budget", "The size limit must be greater than 0; leave it empty for no limit");
         }
         if self.recipient.as_ref().is_some_and(|recipient| !recipient.starts_with("age1")) {
-            at("recipient", "Give an age recipient; it starts with age1");
+            at("recipient", "Enter an age recipient, which starts with age1");
         }
         wrong
     }

@@ -80,7 +80,7 @@ fn data_that_could_not_be_read_may_bring_a_majority_back_where_etcd_was_not_trie
     let members = [members[0].clone(), Survivor { presence: Presence::Stopped, ..unread }, members[2].clone()];
     let advice = comes_back(&members, &Default::default(), &[]).expect("advice");
     assert!(
-        advice.starts_with("Start etcd on lab2: 2 of 3 members may have") && advice.contains("Input/output"),
+        advice.starts_with("Start etcd on lab2: 2 of 3 members may still have") && advice.contains("Input/output"),
         "{advice}"
     );
 }
@@ -92,7 +92,7 @@ fn a_disk_is_mounted_before_etcd_is_started_and_one_that_is_gone_for_good_is_lef
     let members = [member(1, Presence::Runs, at), lost.clone(), member(3, Presence::Silent, None)];
     assert!(lost.unread().is_some(), "it is not a member without data");
     let advice = comes_back(&members, &Default::default(), &[]).expect("etcd failed for want of the disk");
-    let words = "Mount /var/lib/etcd on lab2, and only then restart etcd on lab2: with those disks 2 of 3";
+    let words = "Mount /var/lib/etcd on lab2 first, then restart etcd on lab2: with those disks, 2 of 3";
     assert!(advice.starts_with(words), "{advice}");
     let hosts = [HostId::from_random([1; 10]), HostId::from_random([2; 10])];
     assert!(comes_back(&members, &Default::default(), &hosts).is_none(), "a person says that the disk is gone");

@@ -13,9 +13,9 @@ use crate::{
 use std::cmp::Reverse;
 
 /// What nobody who is left can know.
-const UNSEEN: &str = "Writes that only the members which are gone had confirmed cannot be seen from here.";
+const UNSEEN: &str = "Writes that were committed only on the lost members cannot be detected.";
 /// Of data whose revisions say nothing about the others'.
-const ANOTHER_LIFE: &str = "It is of another life of this cluster: a restore lies between it and most of what is left.";
+const ANOTHER_LIFE: &str = "This data belongs to a different history of the cluster: a restore separates it from most of the surviving data.";
 
 /// A way and the revision that it reaches, where that can be compared with the others'.
 type Way = (Option<Wide>, WayOut);
@@ -80,7 +80,7 @@ impl Known<'_> {
         let way = |survivor: &Survivor, remains: &Remains| {
             let refused = match remains.log_end {
                 LogEnd::Damaged => remains.log_problem.clone(),
-                _ if remains.last.is_none() => "there is nothing in its log".into(),
+                _ if remains.last.is_none() => "its WAL is empty".into(),
                 _ => remains.db_problem.clone(),
             };
             let way = RescueWay::Survivor { host: survivor.host.clone()? };
@@ -136,9 +136,9 @@ impl Known<'_> {
     fn seen(&self) -> Option<(Wide, String)> {
         let taken = self.snapshots.iter().filter(|snapshot| self.is_of_this_life(snapshot));
         let taken =
-            taken.filter_map(|snapshot| Some((snapshot.revision?, format!("The snapshot {} has", snapshot.name))));
+            taken.filter_map(|snapshot| Some((snapshot.revision?, format!("Snapshot {} has", snapshot.name))));
         let mark =
-            self.marks.last().map(|(at, revision)| (*revision, format!("On {} the console saw", at.to_utc_text())));
+            self.marks.last().map(|(at, revision)| (*revision, format!("At {} the console observed", at.to_utc_text())));
         taken.chain(mark).max_by_key(|(revision, _)| *revision)
     }
 
@@ -150,7 +150,7 @@ impl Known<'_> {
         let (reach, (newest, seen)) = (reach?, self.seen()?);
         (newest > reach).then(|| {
             let missing = counted(newest.0 - reach.0, "revision");
-            format!("{seen} revision {newest}; this goes to about {reach}, and loses at least {missing}.")
+            format!("{seen} revision {newest}; this source reaches about revision {reach} and loses at least {missing}.")
         })
     }
 
@@ -168,7 +168,7 @@ impl Known<'_> {
     fn uncounted(&self) -> Option<String> {
         let all: Vec<String> = self.members.iter().filter_map(Survivor::uncounted).collect();
         (!all.is_empty())
-            .then(|| format!("{}: what only that knows is lost, and nobody can say how much.", all.join(". ")))
+            .then(|| format!("{}: any writes stored only there are lost, and their number is unknown.", all.join(". ")))
     }
 
     /// What is lost if the cluster begins again from a survivor's data and log.
@@ -177,18 +177,18 @@ impl Known<'_> {
         let last = remains.last.map_or(0, |last| last.index.0);
         let known = match self.missing(remains, own) {
             0 => None,
-            1 => Some("1 entry that others know to be confirmed is lost.".to_owned()),
-            n => Some(format!("{} that others know to be confirmed are lost.", entries(n))),
+            1 => Some("1 entry committed on other members is lost.".to_owned()),
+            n => Some(format!("{} committed on other members are lost.", entries(n))),
         };
         let mut lost: Vec<String> =
             known.into_iter().chain(self.beyond(remains, remains.reaches())).chain(self.uncounted()).collect();
         if lost.is_empty() {
-            lost.push("Nothing that is known to be confirmed is lost.".into());
+            lost.push("No entries known to be committed are lost.".into());
         }
         if last > own.0 {
             // etcd leaves out what it does not know to be confirmed when it begins a cluster of one.
             let more = entries(last - own.0);
-            lost.push(format!("Its log has {more} more that it does not know to be confirmed; etcd leaves them out."));
+            lost.push(format!("etcd discards {more} beyond the commit index in this WAL."));
         }
         lost.push(UNSEEN.into());
         lost.join(" ")
@@ -197,20 +197,20 @@ impl Known<'_> {
     /// What is lost if the cluster begins again from a survivor's database, without its log.
     fn lost_with_database(&self, remains: &Remains) -> String {
         let known = match remains.consistent_index.map(|index| self.missing(remains, index)) {
-            None => Some("How far the database is behind the log is not known.".to_owned()),
+            None => Some("The lag between the database and the WAL is unknown.".to_owned()),
             Some(0) => None,
             Some(1) => {
-                Some("1 entry of the log that is known to be confirmed is not in the database, and is lost.".into())
+                Some("1 committed entry is not in the database and is lost.".into())
             }
             Some(n) => Some(format!(
-                "{} of the log that are known to be confirmed are not in the database, and are lost.",
+                "{} are committed but not in the database, and are lost.",
                 entries(n)
             )),
         };
         let mut lost: Vec<String> =
             known.into_iter().chain(self.beyond(remains, remains.revision)).chain(self.uncounted()).collect();
         if lost.is_empty() {
-            lost.push("The database has everything that is known to be confirmed.".into());
+            lost.push("The database contains all entries known to be committed.".into());
         }
         lost.push(UNSEEN.into());
         lost.join(" ")
@@ -220,8 +220,8 @@ impl Known<'_> {
     fn lost_with_snapshot(&self, snapshot: &Snapshot) -> String {
         if snapshot.cluster.as_ref() != Some(self.cluster) {
             let name = &snapshot.cluster_name;
-            let of = if name.is_empty() { "a cluster that nobody knows" } else { name };
-            return format!("It is of {of}: all that this cluster had is replaced by what is in it.");
+            let of = if name.is_empty() { "an unknown cluster" } else { name };
+            return format!("This snapshot is from {of}: it replaces all data of this cluster.");
         }
         let another = !snapshot.etcd_cluster.is_empty() && self.life.is_some_and(|life| life != snapshot.etcd_cluster);
         let more = match (snapshot.revision, self.newest()) {
@@ -236,10 +236,11 @@ impl Known<'_> {
                 format!("Everything written in the {age} since {} is lost{more}.", at.to_utc_text())
             }
             (None, Some(revision)) => {
-                format!("It was brought as a file. Everything written after its revision {revision} is lost{more}.")
+                format!("This snapshot was uploaded. Everything written after revision {revision} is lost{more}.")
             }
             (None, None) => {
-                "It was brought as a file, and nobody knows how old it is. Everything written since is lost.".into()
+                "This snapshot was uploaded, and its age is unknown. Everything written since it was taken is \
+                 lost.".into()
             }
         };
         if another { format!("{lost} {ANOTHER_LIFE}") } else { lost }

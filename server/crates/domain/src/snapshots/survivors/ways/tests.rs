@@ -74,8 +74,8 @@ fn every_snapshot_is_a_way_with_what_it_loses_and_those_that_cannot_serve_say_wh
     assert!(loses(2).starts_with("Everything written in the 2 hours since 1970-01-01"), "{}", loses(2));
     assert!(loses(2).ends_with("is lost: at least 600 revisions."), "{}", loses(2));
     // When it came says nothing of its age.
-    assert!(loses(3).ends_with("after its revision 100 is lost: at least 600 revisions."), "{}", loses(3));
-    assert!(loses(4).starts_with("It is of billing"), "{}", loses(4));
+    assert!(loses(3).ends_with("after revision 100 is lost: at least 600 revisions."), "{}", loses(3));
+    assert!(loses(4).starts_with("This snapshot is from billing"), "{}", loses(4));
 }
 
 #[test]
@@ -83,9 +83,9 @@ fn a_snapshot_of_an_hour_ago_comes_before_a_host_that_was_off_for_days() {
     let stale = [member(1, Presence::Runs, Some((4, 300, 290, 280)))];
     let ways = out(&stale, &[taken(1, "cafe", 9_000), taken(2, "cafe", 705), taken(3, "cafe", 500)]);
     assert_eq!(names(&ways), ["1.db", "log m1", "2.db", "database m1", "3.db"]);
-    let words = "The snapshot 1.db has revision 9000; this goes to about 710, and loses at least 8290 revisions.";
+    let words = "Snapshot 1.db has revision 9000; this source reaches about revision 710 and loses at least 8290 revisions.";
     assert!(ways[1].loses.starts_with(words), "{}", ways[1].loses);
-    assert!(ways[3].loses.contains("about 700, and loses at least 8300"), "{}", ways[3].loses);
+    assert!(ways[3].loses.contains("about revision 700 and loses at least 8300"), "{}", ways[3].loses);
     // One that is as new as the log is no reason to leave the log.
     assert_eq!(names(&out(&stale, &[taken(1, "cafe", 710)]))[0], "log m1");
 }
@@ -126,9 +126,9 @@ fn what_the_console_saw_of_the_revision_is_said() {
         let marks = [(Timestamp(0), Wide(5)), (Timestamp(60_000), Wide(revision))];
         ways_out(&demo(), &members, &[], &marks, Timestamp(0)).remove(0).loses
     };
-    assert!(loses(711).starts_with("On 1970-01-01 00:01:00 UTC the console saw revision 711; this goes to about 710"));
+    assert!(loses(711).starts_with("At 1970-01-01 00:01:00 UTC the console observed revision 711; this source reaches about revision 710"));
     assert!(loses(711).contains("at least 1 revision."), "{}", loses(711));
-    assert!(loses(710).starts_with("Nothing that is known to be confirmed is lost."), "{}", loses(710));
+    assert!(loses(710).starts_with("No entries known to be committed are lost."), "{}", loses(710));
 }
 
 #[test]
@@ -136,10 +136,10 @@ fn what_is_lost_is_counted_where_it_can_be() {
     let members =
         [member(1, Presence::Runs, Some((5, 300, 290, 280))), member(2, Presence::Runs, Some((5, 299, 295, 295)))];
     let ([log, database], [second_log, second_database]) = (lost(&members, 0), lost(&members, 1));
-    assert!(log.starts_with("5 entries that others") && log.contains("10 entries more"), "{log}");
-    assert!(second_log.starts_with("Nothing"), "{second_log}");
-    assert!(database.starts_with("15 entries of the log"), "{database}");
-    assert!(second_database.starts_with("The database has everything"), "{second_database}");
+    assert!(log.starts_with("5 entries committed on other members") && log.contains("discards 10 entries beyond"), "{log}");
+    assert!(second_log.starts_with("No entries"), "{second_log}");
+    assert!(database.starts_with("15 entries are committed but not in the database"), "{database}");
+    assert!(second_database.starts_with("The database contains all entries"), "{second_database}");
     assert_eq!((age_words(30_000).as_str(), age_words(7_200_000).as_str()), ("minute", "2 hours"));
 }
 
@@ -155,15 +155,15 @@ fn what_could_not_be_read_or_was_set_aside_is_not_nothing() {
     let at = Some((5, 300, 290, 290));
     let unread = Survivor { problem: "Input/output error".into(), ..member(2, Presence::Fails, None) };
     for words in lost(&[member(1, Presence::Runs, at), unread], 0) {
-        assert!(words.starts_with("What m2 has could not be read (Input/output error)"), "{words}");
-        assert!(!words.contains("Nothing") && !words.contains("has everything"), "{words}");
+        assert!(words.starts_with("The data of m2 could not be read (Input/output error)"), "{words}");
+        assert!(!words.contains("No entries") && !words.contains("contains all entries"), "{words}");
     }
     // Whether its host is held or not: an undo may have left it there.
     for presence in [Presence::Held, Presence::Stopped] {
         let aside = "/var/lib/etcd/aside-tok/member".into();
         let emptied = Survivor { aside, ..member(2, presence, None) };
         let [words, _] = lost(&[member(1, Presence::Runs, at), emptied], 0);
-        let begin = "What m2 had was set aside by an earlier operation (/var/lib/etcd/aside-tok/member)";
+        let begin = "The data of m2 was moved aside by an earlier operation (/var/lib/etcd/aside-tok/member)";
         assert!(words.starts_with(begin), "{words}");
     }
 }
@@ -172,13 +172,13 @@ fn what_could_not_be_read_or_was_set_aside_is_not_nothing() {
 fn one_entry_is_one() {
     let members = [member(1, Presence::Runs, Some((5, 9, 8, 8))), member(2, Presence::Runs, Some((5, 9, 9, 8)))];
     let [log, database] = lost(&members, 0);
-    assert!(log.starts_with("1 entry that others know to be confirmed is lost."), "{log}");
-    assert!(database.starts_with("1 entry of the log that is known"), "{database}");
+    assert!(log.starts_with("1 entry committed on other members is lost."), "{log}");
+    assert!(database.starts_with("1 committed entry is not in the database"), "{database}");
 }
 
 #[test]
 fn an_applied_entry_is_not_reported_as_lost() {
     let loses = |applied| out(&[member(1, Presence::Runs, Some((2, 42, 41, applied)))], &[]).remove(0).loses;
-    assert!(!loses(42).contains("leaves them out"), "{}", loses(42));
-    assert!(loses(41).contains("1 entry more"), "{}", loses(41));
+    assert!(!loses(42).contains("discards"), "{}", loses(42));
+    assert!(loses(41).contains("discards 1 entry beyond"), "{}", loses(41));
 }
