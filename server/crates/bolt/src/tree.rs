@@ -83,7 +83,7 @@ struct Tree<'a, P> {
     pages: u64,
 }
 
-const DAMAGED: &str = "its database is damaged";
+const DAMAGED: &str = "the database is corrupt";
 
 impl<'a, P: Parts> Tree<'a, P> {
     async fn open(file: &'a P) -> Result<Self, String> {
@@ -101,7 +101,7 @@ impl<'a, P: Parts> Tree<'a, P> {
                 break;
             }
         }
-        let Meta { page_size, root, pages, .. } = found.ok_or("its database has no page that says what it is")?;
+        let Meta { page_size, root, pages, .. } = found.ok_or("the database has no valid meta page")?;
         if !PAGE_SIZES.contains(&page_size) {
             return Err(DAMAGED.into());
         }
@@ -119,7 +119,7 @@ impl<'a, P: Parts> Tree<'a, P> {
         }
         let whole = Page(&bytes).more().saturating_add(1).saturating_mul(one);
         if whole > PAGE_MOST {
-            return Err("its database has a value that is larger than what is read here".into());
+            return Err("the database has a page larger than the 32 MiB read limit".into());
         }
         if whole > one { self.file.part(id * self.page_size, whole).await } else { Ok(bytes) }
     }

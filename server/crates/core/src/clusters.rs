@@ -122,10 +122,10 @@ impl Clusters {
 #[async_trait::async_trait]
 impl Endpoints for Clusters {
     async fn endpoint(&self, cluster: &ClusterRecord, member: &MemberAddress) -> Result<MemberEndpoint, String> {
-        let url = member.client_urls.first().ok_or("it has not started yet, so it has no client URL")?;
+        let url = member.client_urls.first().ok_or("the member has not started yet and has no client URL")?;
         let via = match (cluster.reach, &member.host) {
             (Reach::Direct, _) => Via::Direct,
-            (Reach::Ssh, None) => return Err("the console knows no host for it to go through".into()),
+            (Reach::Ssh, None) => return Err("no host is registered for the member's SSH tunnel".into()),
             (Reach::Ssh, Some(host)) => {
                 let host = self.hosts.connected(host).await?;
                 let (address, port) = split_url(url)?;

@@ -46,7 +46,7 @@ const KEPT: Duration = Duration::from_secs(600);
 
 /// Work that may take longer than a task of the runtime should.
 async fn unhurried<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CoreError> {
-    tokio::task::spawn_blocking(work).await.map_err(|e| CoreError::caused("looking at keys broke off", e))
+    tokio::task::spawn_blocking(work).await.map_err(|e| CoreError::caused("the key processing task failed", e))
 }
 
 area! {

@@ -47,7 +47,7 @@ impl From<PlanError> for CoreError {
     fn from(error: PlanError) -> Self {
         match error {
             PlanError::Invalid(fields) => Problem::invalid(fields).into(),
-            PlanError::Shape(why) => Problem::field("params", format!("The parameters are not right: {why}")).into(),
+            PlanError::Shape(why) => Problem::field("params", format!("Invalid parameters: {why}")).into(),
             PlanError::Store(error) => error.into(),
         }
     }
@@ -59,7 +59,7 @@ impl From<OperationError> for CoreError {
             OperationError::Store(error) => error.into(),
             OperationError::NotNow(why) => CoreError::conflict(why),
             OperationError::NotFound(id) => CoreError::not_found("operation", id),
-            other => CoreError::caused("the operation's state is not as it must be", other),
+            other => CoreError::caused("the operation is in an unexpected state", other),
         }
     }
 }
@@ -267,11 +267,11 @@ impl Operations {
 }
 
 fn kind_named(name: &str) -> Result<OperationKind, Problem> {
-    OperationKind::parse(name).ok_or_else(|| Problem::field("kind", format!("There is no operation “{name}”")))
+    OperationKind::parse(name).ok_or_else(|| Problem::field("kind", format!("Unknown operation kind “{name}”")))
 }
 
 fn stored(json: &str) -> Result<PlanView, CoreError> {
-    serde_json::from_str(json).map_err(|e| CoreError::caused("a stored plan cannot be read", e))
+    serde_json::from_str(json).map_err(|e| CoreError::caused("cannot read a stored plan", e))
 }
 
 /// Cancelling and retrying only go on with what an admin accepted; the rest changes its course.

@@ -42,7 +42,7 @@ impl Binaries {
         let missing = |reason: String, source| ThrowawayError::NoBinaries { version, reason, source };
         let machine = std::env::consts::ARCH;
         let arch = Arch::from_uname(machine)
-            .ok_or_else(|| missing(format!("there are no releases of etcd for a machine of {machine}"), None))?;
+            .ok_or_else(|| missing(format!("etcd has no release for the {machine} architecture"), None))?;
         let release = releases::fetch_release(base, version, arch, cache, &mut |_| {})
             .await
             .map_err(|error| missing(error.to_string(), Some(error)))?;
@@ -52,7 +52,7 @@ impl Binaries {
         unpacked
             .await
             .map_err(|error| missing(error.to_string(), None))?
-            .map_err(|error| missing(format!("its archive cannot be unpacked ({error})"), None))?;
+            .map_err(|error| missing(format!("cannot extract the release archive ({error})"), None))?;
         Ok(Self { version, directory })
     }
 
@@ -96,7 +96,7 @@ fn unpack(archive: &Path, stem: &str, home: &Path, to: &Path) -> io::Result<()> 
         got.push(*program);
     }
     if !got.contains(&"etcd") || got.len() < 2 {
-        return Err(io::Error::other("it holds no etcd with the tool that restores snapshots"));
+        return Err(io::Error::other("the archive must contain etcd, and either etcdutl or etcdctl"));
     }
     // Losing the race against another one who brings it is fine: that copy is as good.
     match fs::rename(staging.path(), to) {

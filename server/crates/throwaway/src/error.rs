@@ -9,7 +9,7 @@ use std::{io, path::Path};
 #[derive(Debug, thiserror::Error)]
 pub enum ThrowawayError {
     /// There is no etcd of this version on the console's machine.
-    #[error("etcd {version} could not be brought to the console's machine: {reason}")]
+    #[error("cannot download etcd {version} to the console's machine: {reason}")]
     NoBinaries {
         /// Which was wanted.
         version: Version,
@@ -21,7 +21,7 @@ pub enum ThrowawayError {
     },
     /// The disk is too full.
     #[error(
-        "there is too little room for it on {place}: {} MiB are needed in {directory}, {} are free",
+        "not enough free space on {place}: {} MiB needed in {directory}, {} MiB free",
         needed >> 20, free >> 20
     )]
     NoRoom {
@@ -35,7 +35,7 @@ pub enum ThrowawayError {
         free: u64,
     },
     /// etcd's own tool does not take the file.
-    #[error("etcd {version} does not restore it: {said}")]
+    #[error("etcd {version} rejected the snapshot: {said}")]
     Refused {
         /// Which tried.
         version: Version,
@@ -43,7 +43,7 @@ pub enum ThrowawayError {
         said: String,
     },
     /// It was restored, and etcd does not come up with it.
-    #[error("it was restored, but etcd {version} does not start with it: {said}")]
+    #[error("the snapshot was restored, but etcd {version} failed to start: {said}")]
     NoStart {
         /// Which tried.
         version: Version,
@@ -51,7 +51,7 @@ pub enum ThrowawayError {
         said: String,
     },
     /// It did not come to life in time, or something ended it. That says nothing about the snapshot.
-    #[error("etcd {version} did not come up with it: {said}")]
+    #[error("temporary etcd {version} did not become ready: {said}")]
     Late {
         /// Which tried.
         version: Version,
@@ -60,15 +60,15 @@ pub enum ThrowawayError {
     },
     /// Users are switched on in the snapshot.
     #[error(
-        "etcd's users are switched on in it, and it takes no login that the console has ({source}): give the console a login \
-        that was right when it was taken"
+        "etcd authentication is enabled in the snapshot, and the console has no valid credentials for it \
+         ({source}): provide credentials that were valid when the snapshot was taken"
     )]
     Login {
         /// What etcd said.
         source: EtcdError,
     },
     /// No etcd can run on the host.
-    #[error("{host} cannot try it out: {why}")]
+    #[error("cannot run a restore drill on {host}: {why}")]
     Unfit {
         /// Which host.
         host: String,

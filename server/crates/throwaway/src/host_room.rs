@@ -29,7 +29,7 @@ chown -- "$3:" "$2"
 
 /// $1 file in the drop, $2 its bytes, $3 its place in the room: a file that was cut off is not the file.
 const TAKE_IN: &str = r#"set -eu
-[ -f "$1" ] && [ ! -L "$1" ] && [ "$(stat -c %s -- "$1")" = "$2" ] || { echo 'cut off on the way' >&2; exit 1; }
+[ -f "$1" ] && [ ! -L "$1" ] && [ "$(stat -c %s -- "$1")" = "$2" ] || { echo 'the upload is incomplete' >&2; exit 1; }
 mv -T -- "$1" "$3"
 chown -- 0:0 "$3"
 chmod -- 0600 "$3"
@@ -43,7 +43,7 @@ shift
 systemctl stop "$unit" 2>/dev/null || [ $? = 5 ]
 systemctl reset-failed "$unit" 2>/dev/null || :
 case $(systemctl show -p ActiveState "$unit") in
-  *=active|*=activating|*=deactivating|*=reloading) echo "$unit still runs" >&2; exit 1 ;;
+  *=active|*=activating|*=deactivating|*=reloading) echo "$unit is still running" >&2; exit 1 ;;
 esac
 rm -rf -- "$@"
 rmdir -- "${1%/*}" 2>/dev/null || :
@@ -151,20 +151,20 @@ fn judge(host: &str, said: &str, bytes: u64) -> Result<Arch, ThrowawayError> {
     let unfit = |why: String| ThrowawayError::Unfit { host: host.to_owned(), why };
     let lines: Vec<&str> = said.lines().map(str::trim).collect();
     let [machine, room, drop, systemd] = lines.as_slice() else {
-        return Err(unfit("what it says of itself cannot be read".into()));
+        return Err(unfit("cannot parse the host's system information".into()));
     };
     let free = |line: &str| -> Option<u64> {
         let (blocks, size) = line.split_once(' ')?;
         blocks.parse::<u64>().ok()?.checked_mul(size.parse().ok()?)
     };
     let (Some(room), Some(drop)) = (free(room), free(drop)) else {
-        return Err(unfit("how much of its disk is free cannot be read".into()));
+        return Err(unfit("cannot determine the free disk space".into()));
     };
     if *systemd != "systemd" {
-        return Err(unfit("it does not run systemd, which would bound and end the throw-away etcd".into()));
+        return Err(unfit("systemd is not running; it is required to limit and stop the temporary etcd".into()));
     }
     let arch =
-        Arch::from_uname(machine).ok_or_else(|| unfit(format!("there are no releases of etcd for a {machine}")))?;
+        Arch::from_uname(machine).ok_or_else(|| unfit(format!("etcd has no release for the {machine} architecture")))?;
     let whole = (bytes.saturating_mul(5) / 2).saturating_add(BESIDE);
     for (directory, free, needed) in [(BELOW, room, whole), ("/var/tmp", drop, bytes.saturating_add(BESIDE))] {
         if free < needed {
@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(of(said("aarch64", enough, enough, "systemd")), Ok(Arch::Arm64));
         let full = of(said("x86_64", enough - 4096, enough, "systemd")).expect_err("too little");
         assert!(
-            full.contains("on lab1") && full.contains("538 MiB are needed in /var/lib/quorate-host/drills"),
+            full.contains("on lab1") && full.contains("538 MiB needed in /var/lib/quorate-host/drills"),
             "{full}"
         );
         assert!(of(said("x86_64", enough, database, "systemd")).is_err_and(|error| error.contains("/var/tmp")));

@@ -46,7 +46,7 @@ cd "$sockets"
 exec "$room/bin/etcd" --data-dir="$room/data" "$@"
 END
 systemd-run --unit="$unit" --collect --quiet --no-block \
-  --description='Quorate: a snapshot is tried out' \
+  --description='Quorate restore drill' \
   --property=RuntimeMaxSec="$limit" --property=KillSignal=SIGKILL --property=TimeoutStopSec=60 \
   --property=ExecStopPost="/bin/rm -rf $room/data $room/bin $room/snapshot.db $room/etcd.tar.gz" \
   --property=RuntimeDirectory="$unit" --property=RuntimeDirectoryMode=0711 \
@@ -87,7 +87,7 @@ const QUICK: Duration = Duration::from_secs(60);
 /// How long it may take to answer once its socket is there: it listens before it has read what it has.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// A hardened sshd may forward ports and no sockets.
-const NO_FORWARD: &str = "its sshd does not forward Unix sockets: see AllowStreamLocalForwarding in its sshd_config";
+const NO_FORWARD: &str = "sshd does not allow Unix socket forwarding: check AllowStreamLocalForwarding in sshd_config";
 const BETWEEN: Duration = Duration::from_millis(100);
 
 /// A release's archive on the console's machine.
@@ -166,7 +166,7 @@ async fn comes_up(room: &HostRoom, socket: &str, version: Version, until: Instan
         match state {
             "up" => return Ok(()),
             "waits" if Instant::now() < until => {}
-            "waits" => return Err(ThrowawayError::Late { version, said: "it takes too long".into() }),
+            "waits" => return Err(ThrowawayError::Late { version, said: "timed out".into() }),
             // It is the first to go where memory is short.
             _ if reason(log).is_none() => return Err(ThrowawayError::Late { version, said: last_words(log) }),
             "started" => return Err(ThrowawayError::NoStart { version, said: last_words(log) }),

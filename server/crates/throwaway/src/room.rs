@@ -44,11 +44,11 @@ impl Room {
     pub fn new(below: &Path) -> Result<Self, ThrowawayError> {
         let mut private = DirBuilder::new();
         private.recursive(true).mode(0o700);
-        private.create(below).map_err(ThrowawayError::local("cannot make", below))?;
+        private.create(below).map_err(ThrowawayError::local("cannot create", below))?;
         // As the kernel names it, so that processes in it are found.
         let below = below.canonicalize().map_err(ThrowawayError::local("cannot read", below))?;
         let path = below.join(format!("{PREFIX}{}", hex::encode(rand::rng().random::<[u8; 8]>())));
-        private.recursive(false).create(&path).map_err(ThrowawayError::local("cannot make", &path))?;
+        private.recursive(false).create(&path).map_err(ThrowawayError::local("cannot create", &path))?;
         Ok(Self { path })
     }
 
@@ -66,7 +66,7 @@ impl Room {
     /// `NoRoom`, `Local`.
     pub fn holds(&self, needed: u64) -> Result<(), ThrowawayError> {
         let disk =
-            statvfs(&self.path).map_err(|error| ThrowawayError::local("cannot look at", &self.path)(error.into()))?;
+            statvfs(&self.path).map_err(|error| ThrowawayError::local("cannot check the free space in", &self.path)(error.into()))?;
         let free = disk.blocks_available().saturating_mul(disk.fragment_size());
         if needed <= free {
             return Ok(());
@@ -110,7 +110,7 @@ impl Drop for Room {
         // Gigabytes take a moment to go, and nobody waits for that.
         std::thread::spawn(move || {
             if let Err(error) = clear(&path) {
-                tracing::warn!(path = %path.display(), %error, "a throw-away etcd's directory was not removed");
+                tracing::warn!(path = %path.display(), %error, "cannot remove the directory of a temporary etcd");
             }
         });
     }

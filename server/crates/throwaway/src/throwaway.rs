@@ -143,7 +143,7 @@ async fn restore(room: &Room, binaries: &Binaries, sealed: bool) -> Result<(), T
         .stderr(Stdio::piped());
     let ended = tokio::time::timeout(RESTORE, program.output()).await;
     let minutes = RESTORE.as_secs() / 60;
-    let in_time = |_| late(binaries, format!("the restore did not end within {minutes} minutes"));
+    let in_time = |_| late(binaries, format!("the restore timed out after {minutes} minutes"));
     let output = ended.map_err(in_time)?.map_err(ThrowawayError::local("cannot run", &restorer))?;
     if output.status.success() {
         return Ok(());
@@ -224,7 +224,7 @@ pub(crate) async fn ask(client: &MemberClient) -> Result<Wide, EtcdError> {
 /// The end of what a program said, in one line: there it says why it ends.
 pub(crate) fn last_words(said: &str) -> String {
     let last = said.lines().map(str::trim).rfind(|line| !line.is_empty());
-    let line = reason(said).or(last).unwrap_or("it said nothing");
+    let line = reason(said).or(last).unwrap_or("no output");
     line.trim_start_matches("Error:").trim().chars().take(SAID).collect()
 }
 
@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(last_words(said), "snapshot missing hash but --skip-hash-check=false");
         let logged = "{\"level\":\"fatal\",\"msg\":\"failed\"}\ngoroutine 1 [running]\n";
         assert!(last_words(logged).contains("failed"));
-        assert_eq!((last_words(""), last_words("a\nb\n\n")), ("it said nothing".into(), "b".into()));
+        assert_eq!((last_words(""), last_words("a\nb\n\n")), ("no output".into(), "b".into()));
         assert!(reason(logged).is_some() && reason("panic: page 7 is no page\n\ngoroutine 1\n").is_some());
         let columns = "2026-12-22T13:00:00Z\tfatal\tbackend/backend.go:1\tfailed to find a bucket\t{}\n";
         assert!(reason(columns).is_some(), "a database of something else");

@@ -45,7 +45,8 @@ impl Digested {
         if self.sha256.eq_ignore_ascii_case(sha256) {
             return Ok(());
         }
-        let what = "its bytes are not those that were put into the vault: their SHA-256 is another; use another snapshot and look into the disk or the store";
+        let what = "SHA-256 checksum mismatch: the file changed after it was stored; use another snapshot and check the \
+         disk or object store";
         Err(VaultError::Corrupt { name: name.to_owned(), what: what.into() })
     }
 }
@@ -54,15 +55,16 @@ impl Digested {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// Nothing came.
-    #[error("it is empty; take or bring it again")]
+    #[error("the file is empty; take or upload the snapshot again")]
     Empty,
     /// It does not begin as a database does.
     #[error(
-        "it is no etcd database; bring the file that `etcdctl snapshot save` wrote, or `member/snap/db` of a stopped member"
+        "the file is not an etcd database; upload the file from `etcdctl snapshot save`, or `member/snap/db` \
+         from a stopped member"
     )]
     NotADatabase,
     /// Its end is missing.
-    #[error("its end is missing: {there} of at least {needed} bytes are there; take or bring it again")]
+    #[error("the file is truncated: it has {there} of at least {needed} bytes; take or upload the snapshot again")]
     Truncated {
         /// Bytes that came.
         there: u64,
@@ -71,7 +73,8 @@ pub enum Damage {
     },
     /// Its length is none that a database has.
     #[error(
-        "its length of {there} bytes is none that a database has, so it was cut off or added to; take or bring it again"
+        "invalid database size of {there} bytes: the file is truncated or has extra data; take or upload the \
+         snapshot again"
     )]
     OddLength {
         /// Bytes that came.
@@ -79,11 +82,12 @@ pub enum Damage {
     },
     /// etcd's digest at its end is not that of what is before it.
     #[error(
-        "its bytes are not those that etcd wrote: the SHA-256 at its end is another than theirs; take or bring it again"
+        "SHA-256 checksum mismatch: the content does not match the checksum that etcd appended; take or upload \
+         the snapshot again"
     )]
     WrongSeal,
     /// etcd's digest did not come.
-    #[error("etcd's SHA-256 at its end is missing, so it did not come to its end; take it again")]
+    #[error("the snapshot is incomplete: etcd's trailing SHA-256 checksum is missing; take the snapshot again")]
     NoSeal,
 }
 

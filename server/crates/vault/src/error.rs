@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum VaultError {
     /// There is no room for it; nothing of it was kept.
-    #[error("{place} is full ({detail}); free some space there, or let fewer snapshots be kept")]
+    #[error("{place} is full ({detail}); free some space or reduce retention")]
     Full {
         /// Where.
         place: String,
@@ -15,7 +15,7 @@ pub enum VaultError {
         detail: String,
     },
     /// The vault is reached, and does not allow it.
-    #[error("{place} does not allow to {what}")]
+    #[error("{place}: cannot {what}")]
     Denied {
         /// Where.
         place: String,
@@ -24,7 +24,7 @@ pub enum VaultError {
     },
     /// The access key is not known there, or its secret is another.
     #[error(
-        "{place} does not accept the access key: its id is not known there or the secret is another; enter both again"
+        "{place} rejected the access key: the key ID is unknown or the secret is wrong; enter both again"
     )]
     Credentials {
         /// Where.
@@ -39,7 +39,7 @@ pub enum VaultError {
         transient: bool,
     },
     /// There is no such bucket.
-    #[error("{place} has no bucket named {bucket}; create it there or correct its name")]
+    #[error("Bucket {bucket} not found at {place}; create the bucket or correct its name")]
     NoBucket {
         /// The endpoint.
         place: String,
@@ -48,7 +48,8 @@ pub enum VaultError {
     },
     /// No answer, or a connection that was cut. Trying again can help.
     #[error(
-        "{place} is not reached ({detail}); check the endpoint, the network between and that the store runs, then try again"
+        "{place} is unreachable ({detail}); check the endpoint, the network and that the object store is \
+         running, then retry"
     )]
     Unreachable {
         /// Where.
@@ -57,13 +58,13 @@ pub enum VaultError {
         detail: String,
     },
     /// The vault holds no such file.
-    #[error("{name} is not in the vault; somebody removed it there, or it was never completed")]
+    #[error("{name} not found in backup storage; the file was deleted or never completed")]
     NotThere {
         /// Its name.
         name: String,
     },
     /// Another file has that name, or is being written under it.
-    #[error("{name} is in the vault already; take another name or delete it first")]
+    #[error("{name} already exists in backup storage; choose another name or delete the file first")]
     Taken {
         /// Its name.
         name: String,
@@ -78,7 +79,8 @@ pub enum VaultError {
     },
     /// It is encrypted, and the console does not keep the identity.
     #[error(
-        "{name} is encrypted and this vault keeps no identity; add the age identity of its recipient, or decrypt it elsewhere"
+        "{name} is encrypted, and the backup storage has no age identity; add the recipient's identity, or \
+         decrypt the file elsewhere"
     )]
     NoIdentity {
         /// Its name.
@@ -86,7 +88,8 @@ pub enum VaultError {
     },
     /// It is encrypted for somebody else.
     #[error(
-        "{name} is encrypted for another recipient than this vault's identity; add the identity it was encrypted for"
+        "{name} cannot be decrypted with the age identity of this backup storage; add the identity that it was \
+         encrypted for"
     )]
     WrongIdentity {
         /// Its name.
@@ -109,7 +112,7 @@ pub enum VaultError {
         what: String,
     },
     /// The store answered with an error that is none of the above.
-    #[error("{place} failed ({detail}); look into the store's own log, then try again")]
+    #[error("{place} returned an error ({detail}); check the object store's log, then retry")]
     Remote {
         /// Where.
         place: String,
@@ -150,22 +153,23 @@ impl VaultError {
                 Self::Full { place, detail: error.to_string() }
             }
             ErrorKind::PermissionDenied => {
-                Self::Denied { place, what: format!("{doing}; make the user that the console runs as its owner") }
+                Self::Denied { place, what: format!("{doing}: permission denied; change the owner to the user that runs the console") }
             }
             ErrorKind::ReadOnlyFilesystem => Self::Denied {
                 place,
                 what: format!(
-                    "{doing}: its file system is read-only; look into the kernel's log for disk errors, and mount it for writing"
+                    "{doing}: read-only file system; check the kernel log for disk errors, and remount the \
+                     file system read-write"
                 ),
             },
-            ErrorKind::NotFound => Self::Local { path: place, what: "it is not there; is its disk mounted?".into() },
-            _ => Self::Local { path: place, what: format!("could not {doing} ({error}); check the disk") },
+            ErrorKind::NotFound => Self::Local { path: place, what: "not found; check that the disk is mounted".into() },
+            _ => Self::Local { path: place, what: format!("cannot {doing} ({error}); check the disk") },
         }
     }
 
     /// What a broken pipe of this crate's own threads means: they only end early when they failed or the console ends.
     pub(crate) fn ended(name: &str) -> Self {
-        Self::Source { what: format!("{name} was given up because the console is ending") }
+        Self::Source { what: format!("Writing {name} was aborted because the console is shutting down") }
     }
 }
 

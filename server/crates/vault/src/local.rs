@@ -53,19 +53,20 @@ impl Folder {
             .recursive(true)
             .mode(0o700)
             .create(&self.0)
-            .map_err(|error| VaultError::of_disk(&self.0, "make the folder", &error))?;
+            .map_err(|error| VaultError::of_disk(&self.0, "create the directory", &error))?;
         self.private()
     }
 
     fn private(&self) -> Result<(), VaultError> {
-        let meta = fs::metadata(&self.0).map_err(|error| VaultError::of_disk(&self.0, "look at the folder", &error))?;
+        let meta = fs::metadata(&self.0).map_err(|error| VaultError::of_disk(&self.0, "access the directory", &error))?;
         let path = self.0.display();
         if !meta.is_dir() {
-            return Err(VaultError::Setting { field: "directory", what: format!("{path} is no folder; name another") });
+            return Err(VaultError::Setting { field: "directory", what: format!("{path} is not a directory; enter another path") });
         }
         if meta.mode() & 0o077 != 0 {
             let what = format!(
-                "Others may look into {path}, and snapshots hold every secret of their cluster; run `chmod 700 {path}` or name a folder that is not there yet"
+                "{path} is accessible to other users, and snapshots contain all of a cluster's secrets; run \
+                 `chmod 700 {path}` or enter a directory that does not exist yet"
             );
             return Err(VaultError::Setting { field: "directory", what });
         }
@@ -74,7 +75,7 @@ impl Folder {
 
     pub(crate) fn room(&self) -> Result<Room, VaultError> {
         let stat = nix::sys::statvfs::statvfs(&*self.0)
-            .map_err(|errno| VaultError::of_disk(&self.0, "look at its disk", &errno.into()))?;
+            .map_err(|errno| VaultError::of_disk(&self.0, "check the free space", &errno.into()))?;
         let of = |blocks: u64| stat.fragment_size().saturating_mul(blocks);
         Ok(Room { free: of(stat.blocks_available()), total: of(stat.blocks()) })
     }
@@ -85,7 +86,7 @@ impl Folder {
         if let Some(expected) = expected {
             let free = self.room()?.free;
             if free < expected.saturating_add(SLACK) {
-                let detail = format!("{free} bytes are free, the snapshot takes about {expected}");
+                let detail = format!("{free} bytes free, about {expected} bytes needed for the snapshot");
                 return Err(VaultError::Full { place: self.0.display().to_string(), detail });
             }
         }
@@ -97,7 +98,7 @@ impl Folder {
     /// A sink for a file anywhere on the console's machine, in the place of what is there.
     pub(crate) fn scratch(path: &Path) -> Result<Box<dyn Sink>, VaultError> {
         let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
-            return Err(VaultError::Local { path: path.display().to_string(), what: "it is no path of a file".into() });
+            return Err(VaultError::Local { path: path.display().to_string(), what: "not a file path".into() });
         };
         Ok(Box::new(Part::replacing(&Self(folder.into()), &name.to_string_lossy())?))
     }
@@ -134,7 +135,7 @@ impl Folder {
 
     /// Names and lengths of all that is there; also of what is being written.
     pub(crate) fn list(&self) -> Result<Vec<(String, u64)>, VaultError> {
-        let failed = |error: io::Error| VaultError::of_disk(&self.0, "list the folder", &error);
+        let failed = |error: io::Error| VaultError::of_disk(&self.0, "list the directory", &error);
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.0).map_err(failed)? {
             let entry = entry.map_err(failed)?;
@@ -154,7 +155,7 @@ impl Folder {
 
     fn sync(&self) -> Result<(), VaultError> {
         let synced = File::open(&self.0).and_then(|folder| folder.sync_all());
-        synced.map_err(|error| VaultError::of_disk(&self.0, "sync the folder", &error))
+        synced.map_err(|error| VaultError::of_disk(&self.0, "sync the directory", &error))
     }
 
     /// Removes what a killed console left; the names of that.
@@ -208,12 +209,12 @@ pub(crate) fn chunks(file: Arc<File>, name: &str, range: Range<u64>) -> ByteStre
                 .kind()
             {
                 ErrorKind::UnexpectedEof => {
-                    VaultError::Corrupt { name, what: "it became shorter while it was read".into() }
+                    VaultError::Corrupt { name, what: "the file was truncated while it was being read".into() }
                 }
                 _ => VaultError::of_disk(Path::new(&name), "read", &error),
             })
         })
-        .unwrap_or_else(|_| Err(VaultError::Source { what: "the console is ending".into() }))
+        .unwrap_or_else(|_| Err(VaultError::Source { what: "the console is shutting down".into() }))
     });
     chunks.buffered(2).boxed()
 }
@@ -261,7 +262,7 @@ impl Part {
         let folder = Folder(self.part.parent().unwrap_or(Path::new("/")).into());
         let free = folder.room().map_err(io::Error::other)?.free;
         if free < SLACK {
-            let detail = format!("{free} bytes are left, and {} of the file are written", self.bytes);
+            let detail = format!("{free} bytes free after writing {} bytes", self.bytes);
             return Err(io::Error::other(VaultError::Full { place: folder.0.display().to_string(), detail }));
         }
         let file = self.file.try_clone()?;
@@ -273,7 +274,7 @@ impl Part {
     /// The kernel tells a failed write-back once: what a flush saw must not be lost.
     fn flushed(&mut self) -> io::Result<()> {
         let Some(flushing) = self.flushing.take() else { return Ok(()) };
-        flushing.join().unwrap_or_else(|_| Err(io::Error::other("a flush broke off")))
+        flushing.join().unwrap_or_else(|_| Err(io::Error::other("the flush thread failed")))
     }
 
     fn settle(&mut self) -> io::Result<()> {
@@ -319,7 +320,7 @@ impl Drop for Part {
         if !self.committed
             && let Err(error) = remove(&self.part)
         {
-            tracing::warn!(%error, "an unfinished file is left in a vault");
+            tracing::warn!(%error, "cannot remove an incomplete file from backup storage");
         }
     }
 }

@@ -21,7 +21,7 @@ impl Vault {
     pub async fn mark(&self, vault: &VaultId) -> Result<(), VaultError> {
         let name = name(vault);
         let text = format!(
-            "This is the vault {vault} of a Quorate console, which knows by this file that it is the right place.\n"
+            "This file identifies Quorate backup storage {vault}. Do not delete it.\n"
         );
         match &self.place {
             Place::Local(folder) => self.blocking(folder, move |folder| folder.replace(&name, text.as_bytes())).await,

@@ -54,6 +54,6 @@ fn same(name: &str, read: &[u8], written: &[u8]) -> Result<(), VaultError> {
     if read == written {
         return Ok(());
     }
-    let what = "other bytes were read back than were written; the disk or the store is not sound".into();
+    let what = "the data read back differs from the data written; the disk or object store is faulty".into();
     Err(VaultError::Corrupt { name: name.to_owned(), what })
 }

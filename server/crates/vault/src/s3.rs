@@ -146,7 +146,7 @@ impl Bucket {
     pub(crate) async fn list(&self) -> Result<Vec<(String, u64)>, VaultError> {
         let prefix = Some(&self.prefix).filter(|prefix| !prefix.as_ref().is_empty());
         let listed =
-            self.store.list_with_delimiter(prefix).await.map_err(|error| self.failed("", "list it", &error))?;
+            self.store.list_with_delimiter(prefix).await.map_err(|error| self.failed("", "list objects", &error))?;
         let named =
             listed.objects.into_iter().filter_map(|meta| Some((meta.location.filename()?.to_owned(), meta.size)));
         Ok(named.collect())
@@ -233,7 +233,7 @@ fn client(settings: &Settings<'_>, endpoint: &str, retries: usize, patience: Dur
     builder.build().map_err(|error| VaultError::Setting {
         field: "endpoint",
         what: format!(
-            "The store's client cannot be made from this endpoint ({error}); give a URL that starts with https://"
+            "Cannot create an S3 client for this endpoint ({error}); enter a URL that starts with https://"
         ),
     })
 }

@@ -17,7 +17,7 @@ use tokio_util::{compat::FuturesAsyncReadCompatExt, io::ReaderStream};
 const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 /// age seals 64 KiB at a time.
 const CHUNK: usize = 64 * 1024;
-const CUT: &str = "its end is missing, so it cannot be decrypted";
+const CUT: &str = "the file is truncated and cannot be decrypted";
 
 /// A recipient from its text.
 ///
@@ -26,7 +26,7 @@ const CUT: &str = "its end is missing, so it cannot be decrypted";
 pub(crate) fn recipient(text: &str) -> Result<Recipient, VaultError> {
     text.trim().parse().map_err(|_| VaultError::Setting {
         field: "recipient",
-        what: "This is no age recipient; `age-keygen` prints one behind \"public key:\", it starts with age1".into(),
+        what: "Invalid age recipient; enter the public key from `age-keygen`, which starts with age1".into(),
     })
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn identity(text: &SecretString) -> Result<Identity, VaultError> {
     let line = text.expose_secret().lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
     line.and_then(|line| line.parse().ok()).ok_or_else(|| VaultError::Setting {
         field: "identity",
-        what: "This is no age identity; `age-keygen` writes one, it starts with AGE-SECRET-KEY-1".into(),
+        what: "Invalid age identity; enter the secret key from `age-keygen`, which starts with AGE-SECRET-KEY-1".into(),
     })
 }
 
@@ -96,7 +96,7 @@ pub(crate) async fn open(name: &str, identity: &Identity, bytes: ByteStream) -> 
         DecryptError::Io(error) => failed(error),
         _ => VaultError::Corrupt {
             name: name.to_owned(),
-            what: "its head is not that of a file encrypted by age".into(),
+            what: "the file has no valid age header".into(),
         },
     })?;
     let reader =
@@ -105,7 +105,7 @@ pub(crate) async fn open(name: &str, identity: &Identity, bytes: ByteStream) -> 
             DecryptError::Io(error) => failed(error),
             _ => VaultError::Corrupt {
                 name: name.to_owned(),
-                what: "its head was changed after it was encrypted".into(),
+                what: "the age header was modified after encryption".into(),
             },
         })?;
     let plain = ReaderStream::with_capacity(reader.compat(), CHUNK).map_err(failed);
@@ -123,13 +123,13 @@ async fn recognised(name: &str, mut bytes: ByteStream) -> Result<ByteStream, Vau
     if head.starts_with(MAGIC) {
         return Ok(stream::once(ready(Ok(Bytes::from(head)))).chain(bytes).boxed());
     }
-    let what = if MAGIC.starts_with(&head) { CUT } else { "its head is not that of a file encrypted by age" };
+    let what = if MAGIC.starts_with(&head) { CUT } else { "the file has no valid age header" };
     Err(VaultError::Corrupt { name: name.to_owned(), what: what.into() })
 }
 
 fn damage(error: &io::Error) -> &'static str {
     match error.kind() {
         ErrorKind::UnexpectedEof => CUT,
-        _ => "its bytes were changed, or its end cut off, after it was encrypted",
+        _ => "the file was modified or truncated after encryption",
     }
 }

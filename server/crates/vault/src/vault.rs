@@ -143,7 +143,8 @@ impl Vault {
     pub async fn writer(&self, name: &str, shape: Shape, expected: Option<u64>) -> Result<Writer, VaultError> {
         safe(name)?;
         if names::is_encrypted(name) != self.encrypts() {
-            let what = format!("{name} does not say whether it is encrypted; only encrypted files end in .age");
+            let what = format!("The name {name} does not match the encryption setting; a name ends in .age only if the file is \
+             encrypted");
             return Err(VaultError::Setting { field: "name", what });
         }
         let of = name.to_owned();
@@ -194,7 +195,7 @@ impl Vault {
         if names::is_encrypted(name) {
             let recipient = self.recipient.as_ref().ok_or_else(|| VaultError::Setting {
                 field: "recipient",
-                what: format!("{name} is to be encrypted and the vault has no recipient"),
+                what: format!("Cannot encrypt {name}: the backup storage has no age recipient"),
             })?;
             bytes = age::encrypt(recipient, &bytes).map_err(|error| failed(error.to_string()))?;
         }
@@ -216,7 +217,7 @@ impl Vault {
         };
         let corrupt = |what: String| VaultError::Corrupt { name: name.to_owned(), what };
         if stored > JSON {
-            return Err(corrupt("it is too large for what it is to be".into()));
+            return Err(corrupt("the file exceeds the size limit for metadata".into()));
         }
         let stream = self.read_plain(name).await?;
         let bytes: Vec<u8> = stream
@@ -226,7 +227,7 @@ impl Vault {
             })
             .await?;
         let value = serde_json::from_slice(&bytes);
-        value.map(Some).map_err(|error| corrupt(format!("it is not what this console wrote ({error})")))
+        value.map(Some).map_err(|error| corrupt(format!("the file has an unexpected format ({error})")))
     }
 
     /// Bytes of a file as it is stored.
@@ -352,7 +353,7 @@ impl Vault {
     ) -> Result<T, VaultError> {
         let folder = folder.clone();
         let done = spawn_blocking(move || job(&folder)).await;
-        done.unwrap_or_else(|_| Err(VaultError::Source { what: "the console is ending".into() }))
+        done.unwrap_or_else(|_| Err(VaultError::Source { what: "the console is shutting down".into() }))
     }
 }
 
@@ -367,6 +368,7 @@ fn safe(name: &str) -> Result<(), VaultError> {
         return Ok(());
     }
     let what =
-        "A file's name in a vault has letters, digits, dots, dashes and underscores, and begins with a letter or digit";
+        "File names in backup storage must start with a letter or digit, and contain only letters, digits, \
+         dots, dashes and underscores";
     Err(VaultError::Setting { field: "name", what: what.into() })
 }

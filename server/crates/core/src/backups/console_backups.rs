@@ -33,7 +33,7 @@ const OBJECT: &str = "console";
 /// No copy that the command line makes takes as long.
 const CLI_MILLIS: u64 = 24 * 3_600_000;
 /// What a row says that an ended process left.
-const ENDED: &str = "The console was stopped while it was being made";
+const ENDED: &str = "The console stopped during the backup";
 
 /// The run of the schedule that a copy is.
 #[derive(Clone, Copy)]
@@ -75,7 +75,7 @@ impl Backups {
             return Err(Problem::invalid(wrong).into());
         }
         let Some(vault) = self.store.vault(&given.vault).await? else {
-            return Err(Problem::field("vault", "There is no such vault").into());
+            return Err(Problem::field("vault", "Backup storage not found").into());
         };
         let now = self.clock.now();
         let last_at = self.store.console_schedule().await?.and_then(|old| old.last_at);
@@ -116,10 +116,10 @@ impl Backups {
         let all = self.store.vaults().await?;
         let names: Vec<&str> = all.iter().map(|row| row.vault.name.as_str()).collect();
         let there =
-            if names.is_empty() { "there is none yet".to_owned() } else { format!("there are: {}", names.join(", ")) };
+            if names.is_empty() { "no backup storage is configured".to_owned() } else { format!("available: {}", names.join(", ")) };
         let found = all.iter().find(|row| row.vault.name.eq_ignore_ascii_case(vault)).cloned();
         let vault = found.ok_or_else(|| {
-            CoreError::from(Problem::field("vault", format!("There is no vault named {vault}")).with_detail(there))
+            CoreError::from(Problem::field("vault", format!("Backup storage {vault} not found")).with_detail(there))
         })?;
         let actor = Actor::cli();
         let draft = AuditDraft::by(&actor, "console.backup", OBJECT);
@@ -135,9 +135,9 @@ impl Backups {
         self.store.copy(&stamp).await.map_err(|error| match error {
             StoreError::Corrupt { what } => Problem::new(
                 ProblemKind::Unavailable,
-                format!("The console's database does not hang together ({what}), so no copy of it was kept"),
+                format!("Backup discarded: the console's database failed its integrity check ({what})"),
             )
-            .with_detail("Look into the disk, and restore the newest good copy into a new data directory.")
+            .with_detail("Check the disk, and restore the latest good console backup into a new data directory.")
             .into(),
             other => other.into(),
         })
@@ -201,7 +201,7 @@ impl Backups {
         self.publish(LiveMessage::ConsoleBackups);
         let service = self.clone();
         let ended = tokio::spawn(async move { service.see_copy_through(backup, &vault).await });
-        ended.await.map_err(|error| CoreError::caused("copying the database broke", error))?
+        ended.await.map_err(|error| CoreError::caused("the console backup task failed", error))?
     }
 
     async fn see_copy_through(&self, mut backup: ConsoleBackup, vault: &VaultRow) -> Result<ConsoleBackup, CoreError> {
@@ -234,11 +234,11 @@ impl Backups {
         // Below a mount point it would lie on the very machine whose loss it is for, and older ones would be forgotten for it.
         self.demand_vault(&vault.vault, &place).await?;
         let copy = self.copy_database().await?;
-        let file = File::open(copy.path()).await.map_err(|e| CoreError::caused("the copy cannot be read", e))?;
+        let file = File::open(copy.path()).await.map_err(|e| CoreError::caused("cannot read the console backup", e))?;
         let bytes = ReaderStream::with_capacity(file, 256 * 1024).map_err(|error| error.to_string());
         let written = place.put(&backup.name, Shape::Other, Some(copy.bytes), bytes).await.map_err(vault_problem)?;
         if written.sha256 != copy.sha256 {
-            let what = "it was changed on its way into the vault; look into this machine's disk and memory".to_owned();
+            let what = "checksum mismatch during the upload to backup storage; check this machine's disk and memory".to_owned();
             return Err(vault_problem(VaultError::Corrupt { name: backup.name.clone(), what }));
         }
         if !place.encrypts() || place.can_decrypt() {
@@ -254,7 +254,7 @@ impl Backups {
     async fn drop_leftover(&self, backup: &ConsoleBackup, vault: &VaultRow) {
         let dropped = async { delete(&self.place(vault).await?, &backup.name).await };
         if let Err(error) = dropped.await {
-            tracing::warn!(copy = backup.name, error = chain(&error), "what is left of a copy was not deleted");
+            tracing::warn!(copy = backup.name, error = chain(&error), "cannot delete the files of a failed console backup");
         }
     }
 
@@ -280,7 +280,7 @@ impl Backups {
             tracing::warn!(
                 vault = vault.vault.name,
                 error = chain(&error),
-                "old copies of the database were not deleted"
+                "cannot delete old console backups"
             );
         }
     }
@@ -323,7 +323,7 @@ impl Backups {
             Err(error) => Err(error),
             Ok(backup) if backup.problem.is_empty() => Ok(()),
             Ok(backup) => {
-                tracing::warn!(copy = backup.name, problem = backup.problem, "the console's database was not copied");
+                tracing::warn!(copy = backup.name, problem = backup.problem, "console backup failed");
                 Ok(())
             }
         }
@@ -337,7 +337,7 @@ pub(crate) fn next_run(given: &NewConsoleSchedule, now: Timestamp) -> Option<Tim
 fn words(given: &NewConsoleSchedule, vault: &VaultRow) -> String {
     let state = if given.enabled { "on" } else { "off" };
     let NewConsoleSchedule { cron, time_zone, keep, .. } = given;
-    format!("{cron} in {time_zone}, {state}, into {}, the newest {keep} kept", vault.vault.name)
+    format!("{cron} in {time_zone}, {state}, to {}, keep the latest {keep}", vault.vault.name)
 }
 
 /// Deletes a copy with what lies beside it; well if nothing is there.

@@ -32,8 +32,8 @@ const LISTED: u32 = 200;
 /// How often it is looked for drills that are due.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 /// What a drill says that an ended console left.
-const CUT_OFF: &str = "The console was ended in the middle of it; it was begun anew";
-const CUT_OFF_AGAIN: &str = "The console was ended in the middle of it; begin it again";
+const CUT_OFF: &str = "The console stopped during the drill; the drill was restarted";
+const CUT_OFF_AGAIN: &str = "The console stopped during the drill; run the drill again";
 
 /// A drill that is about to begin.
 struct Beginning {
@@ -94,7 +94,7 @@ impl Backups {
         permit.reaches(drill.cluster.as_ref(), missing)?;
         let running = &self.throwaways.drills;
         if !locked(running).contains_key(id) {
-            return Err(CoreError::conflict("This drill does not run any more"));
+            return Err(CoreError::conflict("This drill is no longer running"));
         }
         self.audit.record(AuditDraft::by(permit.actor(), "drill.cancel", &drill.snapshot_name)).await?;
         if let Some(cancel) = locked(running).get_mut(id) {
@@ -137,9 +137,9 @@ impl Backups {
         let read = content(etcd.client(), Some(etcd.revision())).await;
         // Gone before the next one needs its room.
         if let Err(error) = etcd.end().await {
-            tracing::warn!(error = %error, "a throw-away etcd was not removed");
+            tracing::warn!(error = %error, "cannot remove a temporary etcd");
         }
-        let at = read.map_err(|error| format!("it was restored, but could not be read: {error}"))?;
+        let at = read.map_err(|error| format!("the snapshot was restored, but its keys could not be read: {error}"))?;
         Ok(Found { at, recovered })
     }
 
@@ -176,7 +176,7 @@ impl Backups {
         let (service, begun) = (self.clone(), drill.clone());
         throwaways.tasks.spawn(stop.run_until_cancelled_owned(async move {
             if let Err(error) = service.run_drill(begun, &snapshot, &cancel).await {
-                tracing::error!(error = chain(&error), "the end of a drill was not written down");
+                tracing::error!(error = chain(&error), "cannot record the result of a restore drill");
             }
         }));
         Ok(drill)
@@ -242,7 +242,7 @@ impl Backups {
             && wrong.is_empty()
             && let Err(error) = self.note_content(snapshot, Ok(found)).await
         {
-            tracing::warn!(snapshot = snapshot.name, error = chain(&error), "what is in a snapshot was not noted");
+            tracing::warn!(snapshot = snapshot.name, error = chain(&error), "cannot record the content of a snapshot");
         }
         Ok(wrong)
     }
@@ -332,10 +332,11 @@ fn difference(known: &Content, found: &Content) -> String {
     }
     if known.keys != found.keys {
         let found = counted(found.keys.0, "key");
-        return format!("It came back with {found}, and had {} when it was taken", known.keys);
+        return format!("The restored snapshot has {found}, but had {} when it was taken", known.keys);
     }
     format!(
-        "It came back with other values or revisions than it had when it was taken: their digest is {}, and was {}",
+        "The restored values or revisions differ from those in the original snapshot: the checksum is {}, \
+         expected {}",
         found.digest, known.digest
     )
 }
@@ -348,7 +349,7 @@ mod tests {
     fn what_came_back_otherwise_is_told() {
         let content = |keys, digest: &str| Content { keys: Wide(keys), digest: digest.into() };
         assert_eq!(difference(&content(2, "a"), &content(2, "a")), "");
-        assert!(difference(&content(2, "a"), &content(1, "b")).contains("1 key, and had 2"));
-        assert!(difference(&content(2, "a"), &content(2, "b")).contains("digest is b, and was a"));
+        assert!(difference(&content(2, "a"), &content(1, "b")).contains("1 key, but had 2"));
+        assert!(difference(&content(2, "a"), &content(2, "b")).contains("checksum is b, expected a"));
     }
 }

@@ -47,7 +47,7 @@ use tokio_util::sync::CancellationToken;
 /// The most snapshots a page carries.
 const PAGE_MAX: u32 = 200;
 /// What a row says between the decision to delete it and its end.
-const BEING_DELETED: &str = "It is being deleted; if it stays like this, delete it again";
+const BEING_DELETED: &str = "Deletion in progress; if this status persists, delete the snapshot again";
 
 /// What a running console knows of snapshots that are being taken or read.
 #[derive(Default)]
@@ -174,7 +174,7 @@ impl Backups {
             return self.drop_snapshot(&row, Some(draft)).await;
         }
         let _leaving = self.leave(&row, false)?;
-        self.give_up(&row, Some(draft.detail("forgotten; what may lie in its vault stays"))).await?;
+        self.give_up(&row, Some(draft.detail("removed from the console; any files remain in backup storage"))).await?;
         self.forget_row(&row.id).await
     }
 
@@ -201,19 +201,19 @@ impl Backups {
     async fn give_up(&self, row: &Snapshot, draft: Option<AuditDraft>) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         if let Some(by) = tx.unfinished_operation_with(row.id.as_str()).await? {
-            return Err(CoreError::conflict(format!("Operation {by} needs {}; wait until it has ended", row.name)));
+            return Err(CoreError::conflict(format!("Operation {by} needs {}; wait for it to finish", row.name)));
         }
         let deleting = tx.is_deleting_snapshot(&row.id).await?;
         match tx.snapshot(&row.id).await? {
             None => return Err(CoreError::not_found("snapshot", &row.id)),
             Some(now) if now.protected => {
-                return Err(CoreError::conflict(format!("{} is protected; take that away first", row.name)));
+                return Err(CoreError::conflict(format!("{} is protected; remove the protection first", row.name)));
             }
             Some(now) if now.state == SnapshotState::Taking => {
-                return Err(CoreError::conflict(format!("{} is being taken; cancel that first", row.name)));
+                return Err(CoreError::conflict(format!("{} is still in progress; cancel it first", row.name)));
             }
             Some(_) if draft.is_none() && !deleting => {
-                return Err(CoreError::conflict(format!("{} was looked at since its deletion broke off", row.name)));
+                return Err(CoreError::conflict(format!("{} was verified again after its deletion was interrupted", row.name)));
             }
             Some(_) => {}
         }

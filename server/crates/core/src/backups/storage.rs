@@ -97,21 +97,21 @@ impl Backups {
         let secrets = secrets.for_storage(&vault.place)?;
         if old.vault.snapshots > 0 && !same_place(&old.vault.place, &vault.place) {
             let title = format!(
-                "{} holds {}, which would be looked for elsewhere",
+                "Cannot change the location of {}: it contains {}",
                 old.vault.name,
                 counted(old.vault.snapshots.into(), "snapshot")
             );
             return Err(Problem::new(ProblemKind::Conflict, title)
-                .with_detail("Make another vault for the new place, and delete this one once it is empty.")
+                .with_detail("Add backup storage for the new location, and delete this storage when it is empty.")
                 .into());
         }
         if !same_place(&old.vault.place, &vault.place) && !self.store.console_backups_in(id).await?.is_empty() {
             let title = format!(
-                "{} holds copies of the console's database, which would be looked for elsewhere",
+                "Cannot change the location of {}: it contains console backups",
                 old.vault.name
             );
             return Err(Problem::new(ProblemKind::Conflict, title)
-                .with_detail("Make another vault for the new place, and let copies go there from then on.")
+                .with_detail("Add backup storage for the new location, and use it for future console backups.")
                 .into());
         }
         let vault = Vault { snapshots: old.vault.snapshots, ..vault };
@@ -147,7 +147,7 @@ impl Backups {
     async fn mark_new(&self, vault: &Vault, place: &Place) {
         if let Err(error) = self.mark_vault(vault, place).await {
             // Found and marked at its first use.
-            tracing::warn!(vault = vault.name, error = chain(&error), "a vault was not marked");
+            tracing::warn!(vault = vault.name, error = chain(&error), "cannot write the marker file to backup storage");
         }
     }
 
@@ -202,7 +202,7 @@ impl Backups {
             Ok(vault) => vault,
             // A data directory with a path that no vault can have: a person makes one elsewhere.
             Err(error) => {
-                tracing::warn!(error = chain(&error), "no vault was made");
+                tracing::warn!(error = chain(&error), "cannot create the default backup storage");
                 return Ok(());
             }
         };
@@ -224,7 +224,7 @@ impl Backups {
     /// The vault that is used where nobody names one: the oldest.
     pub(crate) async fn default_vault(&self) -> Result<VaultRow, CoreError> {
         self.store.vaults().await?.into_iter().next().ok_or_else(|| {
-            Problem::field("vault", "There is no vault yet: make one first, then take snapshots into it").into()
+            Problem::field("vault", "No backup storage is configured: add backup storage first").into()
         })
     }
 

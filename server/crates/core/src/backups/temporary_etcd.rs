@@ -112,14 +112,14 @@ impl Backups {
     pub(crate) async fn end_throwaways(&self) {
         self.throwaways.tasks.close();
         if timeout(ENDING, self.throwaways.tasks.wait()).await.is_err() {
-            tracing::warn!("somebody still brings a snapshot to life; what is left of it goes at the next start");
+            tracing::warn!("a temporary etcd is still starting; its files will be removed at the next start");
         }
         // What was on its way removes itself at the same time: of two, one finds nothing any more.
         for _ in 0..SWEEPS {
             match sweep(&self.rooms()).await {
                 Ok(0) => return,
                 Ok(_) => {}
-                Err(error) => tracing::debug!(error = %error, "throw-away etcds are being removed"),
+                Err(error) => tracing::debug!(error = %error, "cannot remove temporary etcd instances yet"),
             }
         }
     }
@@ -128,8 +128,8 @@ impl Backups {
     pub(crate) async fn sweep_throwaways(&self) {
         match sweep(&self.rooms()).await {
             Ok(0) => {}
-            Ok(left) => tracing::info!(left, "throw-away etcds of the console before were removed"),
-            Err(error) => tracing::warn!(error = %error, "throw-away etcds of the console before were not removed"),
+            Ok(left) => tracing::info!(left, "removed temporary etcd instances left by the previous run"),
+            Err(error) => tracing::warn!(error = %error, "cannot remove temporary etcd instances left by the previous run"),
         }
     }
 
@@ -197,7 +197,7 @@ impl Backups {
 /// Refuses a snapshot that cannot be read.
 fn good(snapshot: Snapshot) -> Result<Snapshot, CoreError> {
     let Some(why) = snapshot.unreadable() else { return Ok(snapshot) };
-    let title = format!("Nothing can be restored from the snapshot {}", snapshot.name);
+    let title = format!("Cannot restore snapshot {}", snapshot.name);
     Err(Problem::new(ProblemKind::Conflict, title).with_detail(why).into())
 }
 

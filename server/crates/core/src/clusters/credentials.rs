@@ -22,7 +22,7 @@ impl Clusters {
         material: &Material,
     ) -> Result<SecretId, CoreError> {
         if material.is_empty() {
-            return Err(Problem::field("ca", "Give certificates, or a user with a password").into());
+            return Err(Problem::field("ca", "Enter certificates, or a user name and password").into());
         }
         material.access().map_err(|bad| Problem::field(bad.field, bad.message))?;
         let (id, now) = (SecretId::from_random(self.random()), self.clock.now());
@@ -39,7 +39,7 @@ impl Clusters {
     /// A kept access, unsealed.
     pub(crate) async fn access(&self, id: &SecretId) -> Result<Access, String> {
         let text = self.store.secret(id, CLUSTER_ACCESS).await.map_err(|error| crate::error::chain(&error))?;
-        let text = text.ok_or("its certificates and login are not kept any more: adopt it again")?;
+        let text = text.ok_or("the cluster's credentials are no longer stored: adopt the cluster again")?;
         Material::read(&text)?.access().map_err(|bad| bad.message)
     }
 }

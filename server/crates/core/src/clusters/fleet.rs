@@ -91,8 +91,8 @@ impl Clusters {
         tx.save_filter(user, &filter).await?;
         let all = tx.saved_filters(user).await?;
         if all.len() > SavedFilter::MOST {
-            let full = format!("You keep {} filters already", SavedFilter::MOST);
-            return Err(Problem::new(ProblemKind::Conflict, full).with_detail("Delete one first.").into());
+            let full = format!("You have reached the limit of {} saved filters", SavedFilter::MOST);
+            return Err(Problem::new(ProblemKind::Conflict, full).with_detail("Delete a filter first.").into());
         }
         let draft = AuditDraft::by(permit.actor(), "filter.save", &filter.name).detail(&filter.query);
         draft.write(&mut tx, self.clock.now()).await?;
@@ -150,7 +150,7 @@ impl Clusters {
         tokio::spawn(async move {
             match service.store.notes_of(&id).await {
                 Ok(notes) => service.show_notes(&id, notes),
-                Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "notes were not read"),
+                Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "cannot read the labels and maintenance window of a cluster"),
             }
         });
     }

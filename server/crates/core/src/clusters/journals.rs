@@ -47,11 +47,11 @@ impl Clusters {
         let wanted: Vec<ClusterMemberRecord> =
             record.members.into_iter().filter(|m| member.is_none_or(|name| m.name == name)).collect();
         if wanted.is_empty() {
-            return Err(Problem::field("member", format!("{} has no member of this name", record.name)).into());
+            return Err(Problem::field("member", format!("{} has no member with this name", record.name)).into());
         }
         let from = match after {
             Some(_) if member.is_none() => {
-                return Err(Problem::field("after", "A cursor belongs to one member: name it").into());
+                return Err(Problem::field("after", "Specify the member that the cursor belongs to").into());
             }
             Some(cursor) => JournalFrom::After(cursor),
             None => JournalFrom::Last(lines.clamp(1, MOST)),
@@ -107,7 +107,7 @@ impl Clusters {
 
     async fn journal(&self, member: &ClusterMemberRecord, from: &JournalFrom) -> MemberJournal {
         let read = async {
-            let host = member.host.as_ref().ok_or("the console does not know its host")?;
+            let host = member.host.as_ref().ok_or("no host is registered for this member")?;
             member.layout.steerable()?;
             let host = self.hosts.connected(host).await?;
             let entries = host.journal(&member.layout.unit, from).await.map_err(|error| error.to_string())?;

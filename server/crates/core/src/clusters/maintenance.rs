@@ -68,7 +68,7 @@ impl Clusters {
         let record = self.record_of(id).await?;
         let draft = AuditDraft::by(permit.actor(), "maintenance.end", &record.name);
         if !self.end_if(id, draft, |_| true).await? {
-            return Err(Problem::new(ProblemKind::NotFound, format!("{} is not under maintenance", record.name)).into());
+            return Err(Problem::new(ProblemKind::NotFound, format!("{} has no maintenance window", record.name)).into());
         }
         Ok(())
     }
@@ -83,7 +83,7 @@ impl Clusters {
         let mut notes = tx.notes_of(id).await?;
         let Some(old) = notes.maintenance.take().filter(ends) else { return Ok(false) };
         tx.set_maintenance(id, None).await?;
-        draft.detail(&format!("of {}, {}", old.actor, words(&old))).write(&mut tx, self.clock.now()).await?;
+        draft.detail(&format!("set by {}, {}", old.actor, words(&old))).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         self.show_notes(id, notes);
         Ok(true)
@@ -120,7 +120,8 @@ impl Clusters {
 
 /// Why somebody else has to wait.
 fn kept_off(name: &str, by: &Maintenance) -> Problem {
-    let title = format!("{} has {name} under maintenance until {}: {}", by.actor, by.until.to_utc_text(), by.reason);
+    let title = format!("{} has a maintenance window on {name} until {}: {}", by.actor, by.until.to_utc_text(), by.reason);
     Problem::new(ProblemKind::Conflict, title)
-        .with_detail("Wait, ask them, or end the maintenance on the cluster's page; ending it is an audit row.")
+        .with_detail("Wait, contact that user, or end the maintenance window on the cluster page. Ending it is recorded in \
+         the audit log.")
 }

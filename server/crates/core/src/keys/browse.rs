@@ -56,7 +56,7 @@ impl Keys {
             keeper.built(SOON).await;
         }
         let narrowed =
-            if visible.is_all() { "" } else { "Only keys that you and the console's user in etcd may see are listed." };
+            if visible.is_all() { "" } else { "Only keys that both you and the console's etcd user can access are listed." };
         let (wanted, seen, from) = (query.clone(), visible.clone(), keeper.clone());
         let (found, index) = unhurried(move || (from.read(|index| index.page(&wanted, &seen)), from.state())).await?;
         if let Some((entries, next, keys)) = found {
@@ -64,7 +64,7 @@ impl Keys {
             return Ok(KeyPage { source, revision, entries, next, keys: Some(Wide(keys)), note, index });
         }
         if query.descending && query.after.is_some() {
-            let why = format!("From the last name to the first takes the index, and {}", missing(&index));
+            let why = format!("Descending order requires the key index, but {}", missing(&index));
             return Err(Problem::field("descending", why).into());
         }
         let page =
@@ -72,7 +72,7 @@ impl Keys {
         // From here on there may be an index, which would go on in the other order.
         let next = page.next.filter(|_| !query.descending);
         let order = match query.descending {
-            true => "Only the first names are listed, from the first to the last: there is no index.",
+            true => "Only the first keys are listed, in ascending order, because the key index is unavailable.",
             false => "",
         };
         Ok(KeyPage {
@@ -112,7 +112,7 @@ impl Keys {
         search: &KeySearch,
     ) -> Result<SearchPage, CoreError> {
         if search.in_values {
-            return Err(Problem::field("in_values", "Looking in values takes the right to read them").into());
+            return Err(Problem::field("in_values", "Searching values requires permission to read values").into());
         }
         let cluster = permit.cluster()?;
         let matcher = matcher(search)?;
@@ -131,7 +131,7 @@ impl Keys {
             })
             .await?;
         page.of = self.keys_below(cluster, &keeper, (&visible, &search.prefix), search.after.is_none()).await?;
-        let asked = format!("etcd was asked, because {}.", missing(&index));
+        let asked = format!("etcd was queried directly because {}.", missing(&index));
         page.note = sentences(&[&page.note, &asked]);
         Ok(page)
     }
@@ -161,7 +161,7 @@ impl Keys {
             .await?;
         page.of = self.keys_below(cluster, &keeper, (&open, &search.prefix), search.after.is_none()).await?;
         if left_out {
-            page.note = sentences(&[&page.note, "Keys whose values are masked were left out."]);
+            page.note = sentences(&[&page.note, "Keys with masked values were skipped."]);
         }
         Ok(page)
     }
@@ -195,7 +195,7 @@ impl Keys {
         let index = unhurried(set).await?;
         let note = match index.phase {
             IndexPhase::Live | IndexPhase::Behind => String::new(),
-            _ => format!("The sizes are not kept, because {}.", missing(&index)),
+            _ => format!("The sizes were not saved because {}.", missing(&index)),
         };
         Ok(SearchPage { hits: Vec::new(), next, looked, read, of, note })
     }
@@ -210,7 +210,7 @@ impl Keys {
             Keeper::start(Arc::new(members), self.budget.clone())
         };
         let kept = parts.indexes.look(cluster, Instant::now(), begin);
-        kept.ok_or_else(|| Problem::new(ProblemKind::Unavailable, "The console is stopping").into())
+        kept.ok_or_else(|| Problem::new(ProblemKind::Unavailable, "The console is shutting down").into())
     }
 }
 
@@ -250,11 +250,11 @@ fn matcher(search: &KeySearch) -> Result<Arc<Matcher>, CoreError> {
 fn missing(index: &IndexState) -> String {
     match index.phase {
         IndexPhase::Building => {
-            format!("the index is still being built ({} of {} keys)", index.keys.0, index.expected.0)
+            format!("the key index is still being built ({} of {} keys)", index.keys.0, index.expected.0)
         }
-        IndexPhase::TooLarge => "the keys do not fit into the memory that the index may take".to_owned(),
-        _ if index.why.is_empty() => "there is no index".to_owned(),
-        _ => format!("there is no index ({})", index.why),
+        IndexPhase::TooLarge => "the keys exceed the memory limit of the key index".to_owned(),
+        _ if index.why.is_empty() => "the key index is unavailable".to_owned(),
+        _ => format!("the key index is unavailable ({})", index.why),
     }
 }
 
@@ -310,9 +310,9 @@ mod tests {
     fn why_there_is_no_index_reads_as_the_end_of_a_sentence() {
         let mut state =
             IndexState { phase: IndexPhase::Building, keys: Wide(7), expected: Wide(9), ..Default::default() };
-        assert_eq!(missing(&state), "the index is still being built (7 of 9 keys)");
-        state = IndexState { why: "no member answers".into(), ..IndexState::default() };
-        assert_eq!(missing(&state), "there is no index (no member answers)");
+        assert_eq!(missing(&state), "the key index is still being built (7 of 9 keys)");
+        state = IndexState { why: "no member is reachable".into(), ..IndexState::default() };
+        assert_eq!(missing(&state), "the key index is unavailable (no member is reachable)");
         assert_eq!(sentences(&["", "One.", "", "Two."]), "One. Two.");
     }
 }

@@ -161,7 +161,7 @@ impl Keys {
             };
             problems.push(format!("{}: {problem}", member.name));
         }
-        Err(Problem::new(ProblemKind::Unreachable, format!("No member of {} answers", view.name))
+        Err(Problem::new(ProblemKind::Unreachable, format!("No member of {} is reachable", view.name))
             .with_detail(problems.join("; "))
             .into())
     }
@@ -173,14 +173,14 @@ impl Keys {
             return Ok(client);
         }
         let (name, host, client_urls) = (member.name.clone(), member.host.clone(), member.client_urls.clone());
-        let url = client_urls.first().cloned().ok_or("it has not started yet, so it has no client URL")?;
+        let url = client_urls.first().cloned().ok_or("the member has not started yet and has no client URL")?;
         let (service, known) = (self.clone(), record.clone());
         // Whoever asks may give up: the way is opened all the same, and is there the next time.
         let opening =
             tokio::spawn(
                 async move { service.clusters.endpoint(&known, &MemberAddress { name, host, client_urls }).await },
             );
-        let endpoint = opening.await.map_err(|e| format!("the way to it broke: {e}"))??;
+        let endpoint = opening.await.map_err(|e| format!("the connection task failed: {e}"))??;
         let client = MemberClient::connect(&endpoint).map_err(|e| e.to_string())?;
         let client = KeyClient::of(client);
         clients.keep(&record.id, member.id, url, &client);
@@ -233,20 +233,20 @@ pub(crate) fn key_problem(error: EtcdError) -> CoreError {
     let problem = if error.is_compacted() {
         problem(
             Conflict,
-            "etcd does not keep this revision any more: it was compacted",
-            "Look at the key as it is now, or at a newer revision.",
+            "The required revision has been compacted",
+            "View the current value or a newer revision.",
         )
     } else if error.is_out_of_space() {
         problem(
             Conflict,
-            "The database is full: etcd takes deletes only until space was made",
-            "Compact, defragment every member, and clear the alarm NOSPACE; or raise the quota.",
+            "Database space exceeded: etcd rejects all writes except deletes until space is freed",
+            "Compact, defragment every member, and clear the NOSPACE alarm; or raise the quota.",
         )
     } else if error.is_denied() {
         problem(
             Forbidden,
-            "etcd does not let the console's user do this with these keys",
-            "Grant the range to a role of that user in etcd, or choose keys that it may use.",
+            "Permission denied: the console's etcd user cannot access these keys",
+            "Grant the key range to one of that user's etcd roles, or choose keys that the user can access.",
         )
     } else if error.is_too_large() {
         problem(
@@ -257,23 +257,23 @@ pub(crate) fn key_problem(error: EtcdError) -> CoreError {
     } else if error.is_lease_gone() {
         problem(
             Conflict,
-            "This lease has ended, or never was: choose another one, or none",
-            "Keys of a lease that has ended are gone; nothing was changed now.",
+            "Lease not found: choose another lease, or none",
+            "Nothing was changed. If the lease expired or was revoked, its keys were deleted.",
         )
     } else if error.is_ahead() {
-        Problem::field("revision", "The cluster has not come to this revision yet")
+        Problem::field("revision", "This is a future revision: the cluster has not reached it yet")
     } else {
         match error {
             EtcdError::NoLeader | EtcdError::NoMajority { .. } => problem(
                 Unreachable,
-                "The cluster has no leader that a majority follows: it can neither read nor write now",
-                &format!("Try again in a few seconds; if it stays so, see which members answer ({said})."),
+                "The cluster has no leader or has lost quorum: reads and writes are unavailable",
+                &format!("Retry in a few seconds. If the error persists, check which members are reachable ({said})."),
             ),
             EtcdError::Unreachable { .. } | EtcdError::Deadline { .. } | EtcdError::BadUrl { .. } => {
-                problem(Unreachable, "The member that was asked does not answer", &format!("{said}. Try again."))
+                problem(Unreachable, "The member is unreachable", &format!("{said}. Try again."))
             }
             EtcdError::Refused { .. } | EtcdError::Malformed(_) => {
-                problem(Unreachable, "etcd did not do what it was asked", &said)
+                problem(Unreachable, "The etcd request failed", &said)
             }
         }
     };
@@ -343,7 +343,7 @@ mod tests {
         let compacted = told(Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted");
         assert_eq!(compacted.kind, ProblemKind::Conflict);
         let full = told(Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
-        assert!(full.kind == ProblemKind::Conflict && full.title.contains("deletes only"), "{full:?}");
+        assert!(full.kind == ProblemKind::Conflict && full.title.contains("except deletes"), "{full:?}");
         assert_eq!(told(Code::PermissionDenied, "etcdserver: permission denied").kind, ProblemKind::Forbidden);
         assert_eq!(told(Code::InvalidArgument, "etcdserver: request is too large").kind, ProblemKind::Invalid);
         assert_eq!(told(Code::NotFound, "etcdserver: requested lease not found").kind, ProblemKind::Conflict);

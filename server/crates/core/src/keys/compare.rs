@@ -82,7 +82,7 @@ impl Keys {
         let cluster = prefix_of(here, &query.prefix)?;
         let (other, other_prefix) = query.there(cluster);
         if prefix_of(there, other_prefix)? != other {
-            return Err(CoreError::internal("a permit for a cluster was asked for another one"));
+            return Err(CoreError::internal("the permit is for a different cluster"));
         }
         let mut one = self.side(here, cluster, &query.prefix, query.revision, query).await?;
         let mut two = self.side(there, other, other_prefix, query.other_revision, query).await?;
@@ -128,7 +128,7 @@ impl Keys {
         let (cluster, key) = about(here, &query.key)?;
         let (other, other_key) = about(there, query.there(cluster).1)?;
         if other != query.there(cluster).0 {
-            return Err(CoreError::internal("a permit for a cluster was asked for another one"));
+            return Err(CoreError::internal("the permit is for a different cluster"));
         }
         if self.masked(here, cluster, key, false).await? || self.masked(there, other, other_key, false).await? {
             return Err(masked_problem());

@@ -65,7 +65,7 @@ impl Keys {
         let (cluster, key) = about(permit, &restore.key)?;
         let wanted = narrow(restore.revision);
         if wanted == 0 {
-            return Err(Problem::field("revision", "Say the revision whose value the key gets").into());
+            return Err(Problem::field("revision", "Specify the revision to restore").into());
         }
         let before = match self.as_seen(permit.actor(), cluster, key, narrow(restore.seen)).await? {
             Seen::Yes(before) => before,
@@ -73,7 +73,7 @@ impl Keys {
         };
         let (then, _) = self.read_key(cluster, key.as_bytes(), wanted).await?;
         let Some(then) = then else {
-            return Err(Problem::field("revision", format!("The key was not there at revision {wanted}")).into());
+            return Err(Problem::field("revision", format!("The key did not exist at revision {wanted}")).into());
         };
         let lease = if before.is_some() { PutLease::Keep } else { PutLease::None };
         let mut edit = Self::put_of(permit.actor(), cluster, "key.restore", key, before, (then.value, lease));
@@ -93,7 +93,7 @@ impl Keys {
         let (cluster, key) = about(permit, &delete.key)?;
         let seen = narrow(delete.seen);
         if seen == 0 {
-            return Err(Problem::field("seen", "Say the revision at which you saw the key").into());
+            return Err(Problem::field("seen", "Specify the expected mod revision of the key").into());
         }
         let before = match self.as_seen(permit.actor(), cluster, key, seen).await? {
             Seen::Yes(before) => before,
@@ -134,20 +134,20 @@ impl Keys {
         };
         let (into, name) = about(to, &r#move.to)?;
         if into != cluster || matches!(from, MovePermit::Copy(_)) != r#move.keep {
-            return Err(CoreError::internal("the permits of a move are for another one"));
+            return Err(CoreError::internal("the permits do not match the move request"));
         }
         check_name(name, "to")?;
         let seen = narrow(r#move.seen);
         if seen == 0 {
-            return Err(Problem::field("seen", "Say the revision at which you saw the key").into());
+            return Err(Problem::field("seen", "Specify the expected mod revision of the key").into());
         }
         if key == name {
-            return Err(Problem::field("to", "This is the name that it has").into());
+            return Err(Problem::field("to", "The new name must differ from the current name").into());
         }
         self.check_carried(actor, cluster, key, name).await?;
         let pair = match self.as_seen(actor, cluster, key, seen).await? {
             Seen::Yes(Some(pair)) => pair,
-            Seen::Yes(None) => return Err(Problem::field("from", "There is no such key").into()),
+            Seen::Yes(None) => return Err(Problem::field("from", "Key not found").into()),
             Seen::No(answer) => return Ok(*answer),
         };
         self.check_free(cluster, name).await?;
@@ -162,7 +162,7 @@ impl Keys {
     /// Whether the value of `key` may come to be at `name`.
     async fn check_carried(&self, actor: &Actor, cluster: &ClusterId, key: &Key, name: &Key) -> Result<(), CoreError> {
         if !may(actor, Action::ReadValues, cluster, key.as_bytes()) {
-            let why = "A rename carries the value along: it takes the right to read it";
+            let why = "Renaming a key requires permission to read its value";
             let object = self.audit.key_object(cluster, key).await?;
             self.audit.record_denial(actor, "key.move", &object, why).await;
             return Err(Problem::new(ProblemKind::Forbidden, why).into());
@@ -170,7 +170,8 @@ impl Keys {
         let settings = self.key_settings_of(cluster).await?;
         if settings.masks(key.as_bytes()) && !settings.masks(name.as_bytes()) {
             let why =
-                "The value is masked, and under this name it would not be: choose a name whose value is masked too";
+                "The value is masked, but would not be masked under this name: choose a name under a masked \
+                 prefix";
             return Err(Problem::field("to", why).into());
         }
         Ok(())
@@ -180,7 +181,7 @@ impl Keys {
         match self.read_key(cluster, name.as_bytes(), 0).await? {
             (None, _) => Ok(()),
             (Some(_), _) => {
-                Err(Problem::field("to", "There is a key of this name already; nothing was changed").into())
+                Err(Problem::field("to", "A key with this name already exists; nothing was changed").into())
             }
         }
     }
@@ -239,11 +240,11 @@ pub(super) fn about<'a, A: Act>(permit: &'a Permit<A>, asked: &'a Key) -> Result
     match permit.scope() {
         Scope::Keys(cluster, key) if *key == asked.0 => {
             if key.is_empty() {
-                return Err(Problem::field("key", "Give the key: etcd knows no empty one").into());
+                return Err(Problem::field("key", "Enter a key: etcd does not allow an empty key").into());
             }
             Ok((cluster, asked))
         }
-        _ => Err(CoreError::internal("a permit for a key was asked for another one")),
+        _ => Err(CoreError::internal("the permit is for a different key")),
     }
 }
 
@@ -254,7 +255,7 @@ fn move_of(actor: &Actor, cluster: &ClusterId, pair: Pair, name: &Key, keep: boo
         writes.push(Write::Delete { key: pair.key.clone() });
     }
     let note =
-        if keep { "" } else { "Taking this back puts the old name back; the new one stays until it is deleted." };
+        if keep { "" } else { "Undo restores the old key but does not delete the new key." };
     Edit {
         actor: actor.clone(),
         cluster: cluster.clone(),
@@ -272,7 +273,7 @@ fn move_of(actor: &Actor, cluster: &ClusterId, pair: Pair, name: &Key, keep: boo
 fn check_name(key: &Key, field: &str) -> Result<(), CoreError> {
     let size = key.0.len();
     if size > KEY_MAX {
-        let told = format!("The key has {size} bytes; the console writes keys of at most {KEY_MAX}");
+        let told = format!("The key is {size} bytes long; the console's limit is {KEY_MAX} bytes");
         return Err(Problem::field(field, told).into());
     }
     Ok(())
@@ -283,7 +284,7 @@ fn value_of(put: &PutKey) -> Result<Vec<u8>, CoreError> {
     let value = match put.encoding {
         Encoding::Text => put.value.clone().into_bytes(),
         Encoding::Base64 => BASE64_STANDARD.decode(&put.value).map_err(|bad| {
-            Problem::field("value", format!("This is no base64 (RFC 4648, with padding): {}", place(&bad)))
+            Problem::field("value", format!("Invalid base64 (RFC 4648, with padding): {}", place(&bad)))
         })?,
     };
     if put.syntax != Syntax::Any {
@@ -295,9 +296,9 @@ fn value_of(put: &PutKey) -> Result<Vec<u8>, CoreError> {
 /// Where base64 is none. The library's own words would show bytes of the value.
 fn place(bad: &base64::DecodeError) -> String {
     match bad {
-        base64::DecodeError::InvalidByte(at, _) => format!("the character after {at} does not belong to it"),
-        base64::DecodeError::InvalidLastSymbol(at, _) => format!("its end, after {at} characters, is cut off"),
-        base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => "its end is cut off".to_owned(),
+        base64::DecodeError::InvalidByte(at, _) => format!("invalid character at offset {at}"),
+        base64::DecodeError::InvalidLastSymbol(at, _) => format!("the input is truncated at offset {at}"),
+        base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => "the input is truncated".to_owned(),
     }
 }
 
@@ -307,7 +308,7 @@ fn lease_of(put: &PutKey, exists: bool) -> Result<PutLease, CoreError> {
         (LeaseChoice::Keep, _) if exists => Ok(PutLease::Keep),
         (LeaseChoice::Keep | LeaseChoice::Drop, _) => Ok(PutLease::None),
         (LeaseChoice::Set, Some(id)) if id.0 != 0 => Ok(PutLease::Of(id.0.cast_signed())),
-        (LeaseChoice::Set, _) => Err(Problem::field("lease_id", "Say which lease the key gets, or choose none").into()),
+        (LeaseChoice::Set, _) => Err(Problem::field("lease_id", "Specify a lease ID, or choose no lease").into()),
     }
 }
 
@@ -343,7 +344,7 @@ mod tests {
     fn base64_that_is_none_is_told_without_its_bytes() {
         let wrong = PutKey { encoding: Encoding::Base64, ..put("AA§A") };
         let (field, told) = at_field(value_of(&wrong).expect_err("no base64"));
-        assert_eq!((field.as_str(), told.contains("after 2 "), told.contains('§')), ("value", true, false), "{told}");
+        assert_eq!((field.as_str(), told.contains("offset 2"), told.contains('§')), ("value", true, false), "{told}");
         let bytes = PutKey { encoding: Encoding::Base64, ..put("AP8=") };
         assert_eq!(value_of(&bytes).expect("bytes"), [0, 0xff]);
     }

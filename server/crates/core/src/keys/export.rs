@@ -163,6 +163,6 @@ fn broken(ExportError::Io(error): ExportError) -> io::Error {
 pub(super) fn prefix_of<'a>(permit: &'a Permit<act::ReadValues>, asked: &Key) -> Result<&'a ClusterId, CoreError> {
     match permit.scope() {
         Scope::Keys(cluster, prefix) if *prefix == asked.0 => Ok(cluster),
-        _ => Err(CoreError::internal("a permit for a prefix was asked for another one")),
+        _ => Err(CoreError::internal("the permit is for a different prefix")),
     }
 }

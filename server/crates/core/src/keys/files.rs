@@ -67,7 +67,7 @@ impl Keys {
             parse_upload(Incoming::new(from_body), &full_name, options, FILE_KEYS_MAX, &to_store)
         });
         let (fed, kept, taken) = tokio::join!(feed(body, to_reader), self.keep_parts(&file.id, parts), reading);
-        let taken = taken.map_err(|error| CoreError::caused("a file of keys could not be read", error));
+        let taken = taken.map_err(|error| CoreError::caused("cannot read a key file", error));
         let whole = kept.and_then(|parts| fed.and(taken?.map_err(Into::into)).map(|taken| (parts, taken)));
         let (parts, taken) = match whole {
             Ok(whole) => whole,
@@ -123,7 +123,7 @@ impl Keys {
         keys: &[Vec<u8>],
         parts: mpsc::Sender<String>,
     ) -> Result<Taken, CoreError> {
-        let broken = |error: ExportError| CoreError::caused("keys could not be written as a file", error);
+        let broken = |error: ExportError| CoreError::caused("cannot write keys to a file", error);
         let mut writer = PartWriter::new().map_err(broken)?;
         for some in keys.chunks(bulk::BATCH_KEYS) {
             let wanted: Vec<Record> =
@@ -223,7 +223,7 @@ async fn feed<B: AsRef<[u8]>, E: std::fmt::Display>(
                 }
             }
             Ok(Some(Err(_))) | Err(_) => {
-                break Problem::new(ProblemKind::Invalid, "The file broke off before its end; send it again");
+                break Problem::new(ProblemKind::Invalid, "The upload was interrupted; upload the file again");
             }
         }
     };
@@ -272,7 +272,7 @@ fn parse_upload(
         let _ = parts.blocking_send(part);
     }
     if writer.keys() == 0 {
-        return Err(at_file("There are no keys in this file".into()));
+        return Err(at_file("The file contains no keys".into()));
     }
     Ok(Taken { bytes: writer.bytes(), keys: writer.keys(), prefix: writer.prefix(), parsed })
 }

@@ -50,7 +50,7 @@ impl Keys {
         stream: &mut LiveSubscription,
     ) -> Result<(), CoreError> {
         let Scope::Keys(cluster, prefix) = permit.scope().clone() else {
-            return Err(CoreError::internal("a permit for keys was asked for something else"));
+            return Err(CoreError::internal("the permit is not for keys"));
         };
         if self.store.cluster(&cluster).await?.is_none() {
             return Err(CoreError::not_found("cluster", &cluster));
@@ -176,7 +176,7 @@ impl Follower {
             WatchEnd::Compacted(at) => {
                 let told = self.place.told();
                 self.batch.missed(format!(
-                    "etcd was compacted: what changed after revision {told} up to {at} cannot be told any more."
+                    "etcd was compacted: changes after revision {told} up to {at} are no longer available."
                 ));
                 self.place = Place { next: at.max(self.place.next) + 1, ..Place::default() };
                 End::Broken(String::new())
@@ -317,8 +317,8 @@ impl Batch {
         }
         match std::mem::take(&mut self.left_out) {
             0 => {}
-            1 => self.missed("1 more change came at the same time and is not shown.".to_owned()),
-            n => self.missed(format!("{n} more changes came at the same time and are not shown.")),
+            1 => self.missed("1 more change occurred at the same time and is not shown.".to_owned()),
+            n => self.missed(format!("{n} more changes occurred at the same time and are not shown.")),
         }
         self.changed = false;
         self.due = Instant::now() + EVERY;

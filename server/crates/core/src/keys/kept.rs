@@ -148,8 +148,8 @@ impl Keys {
         let mut tx = self.store.begin().await?;
         if tx.key_file_is_needed(id).await? {
             tx.rollback().await?;
-            return Err(Problem::new(ProblemKind::Conflict, "An operation that is not finished needs this file")
-                .with_detail("Let the operation come to its end, or undo it, then drop the file.")
+            return Err(Problem::new(ProblemKind::Conflict, "An unfinished operation needs this file")
+                .with_detail("Wait for the operation to finish or roll it back, then delete the file.")
                 .into());
         }
         tx.delete_key_file(id).await?;
@@ -177,9 +177,10 @@ impl Keys {
         if missing == 0 {
             return Ok(());
         }
-        let title = format!("There is no room for more files of keys of this cluster: {} MiB are the most", most >> 20);
+        let title = format!("The key files of this cluster would exceed the limit of {} MiB", most >> 20);
         Err(Problem::new(ProblemKind::Conflict, title)
-            .with_detail("Files that operations kept stay until their time is over: drop those that nobody needs, then try again.")
+            .with_detail("Files saved by operations are kept until they expire. Delete the files that you no longer need, \
+             then retry.")
             .into())
     }
 
@@ -189,7 +190,7 @@ impl Keys {
     /// `NotFound`.
     pub(crate) async fn key_file_of(&self, cluster: &ClusterId, id: &KeyFileId) -> Result<KeptKeyFile, CoreError> {
         let kept = self.store.key_file(id, self.clock.now()).await?;
-        kept.filter(|kept| kept.file.cluster == *cluster).ok_or_else(|| CoreError::not_found("file of keys", id))
+        kept.filter(|kept| kept.file.cluster == *cluster).ok_or_else(|| CoreError::not_found("key file", id))
     }
 
     /// The records of one part of a kept file.
@@ -198,6 +199,6 @@ impl Keys {
     /// The storage failed, or the part is not what was kept.
     pub(crate) async fn records(&self, id: &KeyFileId, number: u32) -> Result<Vec<Record>, CoreError> {
         let part = self.store.key_file_part(id, number).await?;
-        bulk::records_of(part.expose_secret()).map_err(|error| CoreError::caused("a kept file cannot be read", error))
+        bulk::records_of(part.expose_secret()).map_err(|error| CoreError::caused("cannot read a stored key file", error))
     }
 }

@@ -17,7 +17,7 @@ impl Keys {
     /// How far the revision of a cluster had come: once a minute for some days, then once an hour, and closer together in the last hour.
     pub(super) async fn noted_revisions(&self, cluster: &ClusterId) -> Vec<(Timestamp, Wide)> {
         let kept = self.store.revision_marks(cluster).await.unwrap_or_else(|error| {
-            tracing::warn!(error = chain(&error), "what was noted of revisions cannot be read");
+            tracing::warn!(error = chain(&error), "cannot read the recorded revision history");
             Vec::new()
         });
         let lately = self.live().map(|live| live.revisions(cluster)).unwrap_or_default();

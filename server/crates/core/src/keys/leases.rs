@@ -68,7 +68,7 @@ impl Keys {
     pub async fn grant_lease(&self, permit: &Permit<act::WriteKeys>, grant: &GrantLease) -> Result<Lease, CoreError> {
         let (cluster, actor) = (permit.cluster()?, permit.actor());
         if !(1..=TTL_MAX).contains(&grant.ttl) {
-            return Err(Problem::field("ttl", format!("A lease lives for 1 to {TTL_MAX} seconds")).into());
+            return Err(Problem::field("ttl", format!("The TTL must be between 1 and {TTL_MAX} seconds")).into());
         }
         let client = self.key_client(cluster).await?;
         let (object, told) = (self.audit.cluster_object(cluster).await?, format!("{} s", grant.ttl));
@@ -104,7 +104,7 @@ impl Keys {
             Ok(ttl) if ttl > 0 => {}
             Ok(_) => {
                 let failed = AuditDraft::by(actor, "lease.keep_alive", &object).outcome(AuditOutcome::Failed);
-                self.audit.record(failed.detail(&format!("{told} has ended"))).await?;
+                self.audit.record(failed.detail(&format!("{told} has expired or was revoked"))).await?;
                 return Err(gone(id));
             }
             Err(error) => {
@@ -138,7 +138,7 @@ impl Keys {
         let (kept, told) = self.keep_attached(actor, cluster, &lease, draft()).await?;
         // Keeping them takes its time, and whoever uses the lease may have hung more on it.
         if self.read_lease(cluster, id).await?.is_some_and(|now| other_keys(&lease, now)) {
-            let title = format!("Other keys hang on lease {id} than a moment ago: look at them, and revoke it again");
+            let title = format!("The keys attached to lease {id} have changed: review them, then revoke the lease again");
             self.audit.record(draft().detail(&title).outcome(AuditOutcome::Failed)).await?;
             return self.revoked_nothing(kept, CoreError::conflict(title)).await;
         }
@@ -175,17 +175,17 @@ impl Keys {
         let id = LeaseId(lease.id.cast_unsigned());
         let going = match lease.keys.len() {
             0 => {
-                let told = format!("lease {id}, no key goes with it");
+                let told = format!("lease {id}, no keys attached");
                 self.audit.record(row.detail(&told)).await?;
                 return Ok((None, told));
             }
-            1 => "1 key goes".to_owned(),
-            count => format!("{count} keys go"),
+            1 => "1 key".to_owned(),
+            count => format!("{count} keys"),
         };
-        let why = format!("before the lease {id} was revoked");
+        let why = format!("before lease {id} was revoked");
         let file = self.new_key_file(actor, cluster, format!("lease-{id}.ndjson"), why);
         let names = self.audit.keys_in_audit(cluster, &lease.keys).await?;
-        let told = format!("lease {id}, {going} with it, kept as {}: {names}", file.id);
+        let told = format!("lease {id}, {going} attached, saved as {}: {names}", file.id);
         let file = self.keep_values(file, &lease.keys, row.detail(&told)).await?;
         Ok((Some(file), told))
     }
@@ -214,7 +214,7 @@ fn other_keys(seen: &LeaseReply, mut now: LeaseReply) -> bool {
 fn not_mine(actor: &Actor, action: Action, cluster: &ClusterId, lease: &LeaseReply) -> Option<String> {
     let foreign = lease.keys.iter().filter(|key| !may(actor, action, cluster, key)).count();
     let what = if action == Action::DeleteKeys { "delete" } else { "write" };
-    (foreign > 0).then(|| format!("{foreign} of the {} keys of this lease are not yours to {what}", lease.keys.len()))
+    (foreign > 0).then(|| format!("Permission denied: you cannot {what} {foreign} of the {} keys attached to this lease", lease.keys.len()))
 }
 
 /// etcd gives the ids of all leases at once, in no order, and nothing else of them: each is asked for by itself.
@@ -250,7 +250,7 @@ async fn told(client: MemberClient, id: LeaseId, visible: Visible) -> Result<Opt
 }
 
 fn gone(id: LeaseId) -> CoreError {
-    Problem::new(ProblemKind::NotFound, format!("The lease {id} has ended, or never was")).into()
+    Problem::new(ProblemKind::NotFound, format!("Lease {id} not found: it may have expired or been revoked")).into()
 }
 
 fn shown(reply: LeaseReply, visible: &Visible, most: usize) -> Lease {
@@ -282,7 +282,7 @@ mod tests {
         };
         assert!(not_mine(&anna, Action::WriteKeys, &cluster, &lease(&["/a/1"])).is_none());
         let why = not_mine(&anna, Action::WriteKeys, &cluster, &lease(&["/a/1", "/b/1"])).expect("a reason");
-        assert_eq!(why, "1 of the 2 keys of this lease are not yours to write");
+        assert_eq!(why, "Permission denied: you cannot write 1 of the 2 keys attached to this lease");
         assert!(not_mine(&anna, Action::DeleteKeys, &cluster, &lease(&["/a/1"])).is_some());
     }
 

@@ -117,7 +117,7 @@ fn digest(salt: &[u8], value: &[u8]) -> String {
 
 fn words_of(error: &EtcdError) -> String {
     match error.is_ahead() {
-        true => "it is behind".to_owned(),
+        true => "the member is lagging".to_owned(),
         false => error.to_string(),
     }
 }
@@ -152,10 +152,10 @@ fn behind(readings: &[MemberReading]) -> Vec<usize> {
 fn verdict(readings: &[MemberReading]) -> (Option<bool>, String) {
     let names = |of: Vec<&MemberReading>| of.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ");
     let silent: Vec<&MemberReading> = readings.iter().filter(|reading| !reading.problem.is_empty()).collect();
-    let silent = if silent.is_empty() { String::new() } else { format!(" No answer from {}.", names(silent)) };
+    let silent = if silent.is_empty() { String::new() } else { format!(" No response from {}.", names(silent)) };
     let heard: Vec<&MemberReading> = answered(readings).map(|(_, reading)| reading).collect();
     let Some(first) = heard.first().filter(|_| heard.len() > 1) else {
-        return (None, format!("Fewer than two members answered, so there is nothing to compare.{silent}"));
+        return (None, format!("Cannot compare: fewer than two members responded.{silent}"));
     };
     let mut groups: Vec<Vec<&MemberReading>> = Vec::new();
     for reading in &heard {
@@ -167,9 +167,9 @@ fn verdict(readings: &[MemberReading]) -> (Option<bool>, String) {
     if groups.len() == 1 {
         let what = match first.mod_revision {
             Some(revision) => format!("have the same value, written at revision {}", revision.0),
-            None => "say that there is no such key".to_owned(),
+            None => "report that the key does not exist".to_owned(),
         };
-        return (Some(true), format!("All {} members that answered {what}.{silent}", heard.len()));
+        return (Some(true), format!("All {} members that responded {what}.{silent}", heard.len()));
     }
     let told = |group: Vec<&MemberReading>| match group[0].mod_revision {
         Some(revision) => format!("revision {} on {}", revision.0, names(group)),
@@ -180,7 +180,7 @@ fn verdict(readings: &[MemberReading]) -> (Option<bool>, String) {
     let late = if late.is_empty() {
         String::new()
     } else {
-        format!(" {} stayed behind, although asked {} times.", names(late), AGAIN + 1)
+        format!(" {} still lagged after {} attempts.", names(late), AGAIN + 1)
     };
     (Some(false), format!("The members do not agree: {}.{late}{silent}", groups.join("; ")))
 }
@@ -212,7 +212,7 @@ mod tests {
         assert!(behind(&all).is_empty());
         let (agree, words) = verdict(&all);
         assert_eq!(agree, Some(true));
-        assert_eq!(words, "All 2 members that answered have the same value, written at revision 4. No answer from c.");
+        assert_eq!(words, "All 2 members that responded have the same value, written at revision 4. No response from c.");
     }
 
     #[test]
@@ -222,7 +222,7 @@ mod tests {
         assert_eq!((behind(&all), furthest(&all)), (vec![1], 9));
         let (agree, words) = verdict(&all);
         assert_eq!(agree, Some(false));
-        assert!(words.contains("revision 8 on a, c; revision 4 on b") && words.contains("b stayed behind"), "{words}");
+        assert!(words.contains("revision 8 on a, c; revision 4 on b") && words.contains("b still lagged"), "{words}");
     }
 
     #[test]
@@ -236,6 +236,6 @@ mod tests {
     #[test]
     fn one_answer_is_nothing_to_compare() {
         let (agree, words) = verdict(&[reading("a", 9, Some(4), "x"), silent("b")]);
-        assert!(agree.is_none() && words.ends_with("No answer from b."), "{words}");
+        assert!(agree.is_none() && words.ends_with("No response from b."), "{words}");
     }
 }

@@ -71,7 +71,7 @@ impl Opened {
     fn begin(&self, new: OpenedSnapshot, seen: &Seen) -> Result<Option<OpenedSnapshot>, CoreError> {
         let mut inner = self.inner();
         if inner.closed {
-            return Err(Problem::new(ProblemKind::Unavailable, "The console is stopping").into());
+            return Err(Problem::new(ProblemKind::Unavailable, "The console is shutting down").into());
         }
         // One that failed is tried again.
         inner.open.retain(|_, one| one.told.snapshot != new.snapshot || one.told.phase != OpeningPhase::Failed);
@@ -84,12 +84,12 @@ impl Opened {
             .values()
             .filter(|one| one.told.phase != OpeningPhase::Failed)
             .map(|one| match &one.told.cluster {
-                Some(cluster) if !seen.sees(cluster) => "another",
+                Some(cluster) if !seen.sees(cluster) => "another snapshot",
                 _ => one.told.name.as_str(),
             })
             .collect();
         if open.len() >= AT_ONCE {
-            let title = format!("{AT_ONCE} snapshots are open already: close one of them first");
+            let title = format!("{AT_ONCE} snapshots are already open: close one first");
             return Err(Problem::new(ProblemKind::Conflict, title).with_detail(open.join(", ")).into());
         }
         let one = One { told: new.clone(), looked: Instant::now(), fetching: None, task: None, etcd: None };
@@ -132,10 +132,10 @@ impl Opened {
         self.with(id, |one| match (&one.etcd, one.told.phase) {
             (Some((_, client)), _) => Ok(client.clone()),
             (None, OpeningPhase::Failed) => {
-                let title = format!("The snapshot {} could not be opened", one.told.name);
+                let title = format!("Cannot open snapshot {}", one.told.name);
                 Err(Problem::new(ProblemKind::Conflict, title).with_detail(one.told.problem.clone()).into())
             }
-            (None, _) => Err(CoreError::conflict(format!("The snapshot {} is still being opened", one.told.name))),
+            (None, _) => Err(CoreError::conflict(format!("Snapshot {} is still opening", one.told.name))),
         })
     }
 
@@ -289,10 +289,10 @@ impl Keys {
         take: &TakeKeys,
     ) -> Result<KeyFile, CoreError> {
         let Scope::Keys(opened, _) = from.scope() else {
-            return Err(CoreError::internal("a permit for a prefix was asked for another one"));
+            return Err(CoreError::internal("the permit is for a different prefix"));
         };
         if *to.cluster()? != take.cluster {
-            return Err(CoreError::internal("a permit for a cluster was asked for another one"));
+            return Err(CoreError::internal("the permit is for a different cluster"));
         }
         let parts = &self.opened;
         let (name, revision) = parts
@@ -365,7 +365,7 @@ mod tests {
         }
         let again = OpenedSnapshot { id: ClusterId::from_random([9; 10]), ..new(1) };
         assert_eq!(opened.begin(again.clone(), &all).expect("open").map(|one| one.id), Some(new(1).id));
-        for (seen, told) in [(&all, "1.db, 2.db"), (&Seen::AllBut(vec![hidden]), "1.db, another")] {
+        for (seen, told) in [(&all, "1.db, 2.db"), (&Seen::AllBut(vec![hidden]), "1.db, another snapshot")] {
             let refused = Problem::from(opened.begin(new(3), seen).expect_err("no room"));
             assert_eq!((refused.kind, refused.detail.as_str()), (ProblemKind::Conflict, told));
         }

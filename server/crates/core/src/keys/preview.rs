@@ -62,7 +62,7 @@ impl Keys {
             for (record, skip) in records.into_iter().zip(0..).skip(place.skip as usize) {
                 let here = FilePlace { skip, ..place };
                 let mine = may(permit.actor(), Action::WriteKeys, cluster, record.key.as_bytes());
-                let rights = (!mine).then(|| "you may not write its key".to_owned());
+                let rights = (!mine).then(|| "you do not have permission to write this key".to_owned());
                 match rights.or_else(|| bulk::unfit(&record)) {
                     Some(why) => preview.problem(here, &record, &why),
                     None => {

@@ -153,7 +153,7 @@ impl Keys {
 /// What is wrong with rules, all of it. Asked within the change, so that no cluster is forgotten between.
 async fn check_rules(tx: &mut Tx, rules: &[KeyRule]) -> Result<Result<(), Problem>, CoreError> {
     if rules.len() > RULES_MAX {
-        return Ok(Err(Problem::field("rules", format!("A user has at most {RULES_MAX} rules"))));
+        return Ok(Err(Problem::field("rules", format!("A user can have at most {RULES_MAX} rules"))));
     }
     let mut wrong = Vec::new();
     for (at, rule) in rules.iter().enumerate() {
@@ -164,7 +164,7 @@ async fn check_rules(tx: &mut Tx, rules: &[KeyRule]) -> Result<Result<(), Proble
             && tx.cluster(cluster).await?.is_none()
         {
             let message =
-                format!("The cluster {cluster} is not in this console: choose another for this rule, or remove it");
+                format!("Cluster {cluster} not found: choose another cluster or remove the rule");
             wrong.push(FieldError { field: format!("rules.{at}.cluster"), message });
         }
     }
@@ -179,14 +179,14 @@ pub(super) fn may(actor: &Actor, action: Action, cluster: &ClusterId, key: &[u8]
 /// Rules in words: `/app/ read, write; /tmp/ (c-…) see`.
 fn words(rules: &[KeyRule]) -> String {
     if rules.is_empty() {
-        return "none: the role decides".to_owned();
+        return "none: the role applies".to_owned();
     }
     let one = |rule: &KeyRule| {
         let rights = [("read", rule.read), ("write", rule.write), ("delete", rule.delete)];
         let rights: Vec<&str> = rights.into_iter().filter(|(_, may)| *may).map(|(what, _)| what).collect();
         let prefix = if rule.prefix.is_empty() { "all keys".to_owned() } else { rule.prefix.to_string() };
         let place = rule.cluster.as_ref().map_or_else(String::new, |cluster| format!(" ({cluster})"));
-        format!("{prefix}{place} {}", if rights.is_empty() { "see".to_owned() } else { rights.join(", ") })
+        format!("{prefix}{place} {}", if rights.is_empty() { "list".to_owned() } else { rights.join(", ") })
     };
     rules.iter().map(one).collect::<Vec<_>>().join("; ")
 }
@@ -199,7 +199,7 @@ mod tests {
     fn rules_read_as_a_person_would_say_them() {
         let rule =
             |prefix: &str, read, write| KeyRule { cluster: None, prefix: Key::raw(prefix), read, write, delete: false };
-        assert_eq!(words(&[]), "none: the role decides");
-        assert_eq!(words(&[rule("/app/", true, true), rule("", false, false)]), "/app/ read, write; all keys see");
+        assert_eq!(words(&[]), "none: the role applies");
+        assert_eq!(words(&[rule("/app/", true, true), rule("", false, false)]), "/app/ read, write; all keys list");
     }
 }

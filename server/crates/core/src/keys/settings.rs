@@ -73,7 +73,7 @@ fn words(settings: &KeySettings) -> String {
     let keys = if settings.hash_in_audit { "hashes" } else { "names" };
     let masked: Vec<String> = settings.masked.iter().map(ToString::to_string).collect();
     let masked = if masked.is_empty() { "nothing".to_owned() } else { masked.join(", ") };
-    format!("undo for {} h; {keys} of keys in this trail; masked: {masked}", settings.undo_hours)
+    format!("undo for {} h; key {keys} in the audit log; masked: {masked}", settings.undo_hours)
 }
 
 #[cfg(test)]
@@ -84,9 +84,9 @@ mod tests {
     fn settings_read_as_a_person_would_say_them() {
         assert_eq!(
             words(&KeySettings::default()),
-            "undo for 72 h; names of keys in this trail; masked: /registry/secrets/"
+            "undo for 72 h; key names in the audit log; masked: /registry/secrets/"
         );
         let other = KeySettings { masked: vec![Key(vec![0xff])], hash_in_audit: true, undo_hours: 1 };
-        assert_eq!(words(&other), "undo for 1 h; hashes of keys in this trail; masked: \\xff");
+        assert_eq!(words(&other), "undo for 1 h; key hashes in the audit log; masked: \\xff");
     }
 }

@@ -49,10 +49,10 @@ impl Keys {
     pub async fn undo_edit(&self, permit: &Permit<act::WriteKeys>, id: &KeyUndoId) -> Result<EditAnswer, CoreError> {
         let cluster = permit.cluster()?;
         let kept = self.store.key_undo(id, self.clock.now()).await?.filter(|kept| kept.cluster == *cluster);
-        let kept = kept.ok_or_else(|| CoreError::not_found("kept change", id))?;
+        let kept = kept.ok_or_else(|| CoreError::not_found("undo record", id))?;
         let key = &kept.undo.key;
         if !self.visible_to(permit.actor(), cluster).await?.shows(key.as_bytes()) {
-            return Err(CoreError::not_found("kept change", id));
+            return Err(CoreError::not_found("undo record", id));
         }
         let mine: Permit<act::WriteKeys> =
             self.auth.permit(permit.actor(), Scope::Keys(cluster.clone(), key.0.clone())).await?;
@@ -60,17 +60,17 @@ impl Keys {
         match standing(&kept.undo, there.as_ref().map(meta_of).as_ref()) {
             Standing::AsLeft => {}
             Standing::NeverMade if self.clock.now().since(kept.undo.at) < UNDER_WAY => {
-                return Err(Problem::new(ProblemKind::Conflict, "There is nothing to take back yet")
-                    .with_detail("This change may still be on its way; try again in a minute.")
+                return Err(Problem::new(ProblemKind::Conflict, "The change cannot be undone yet")
+                    .with_detail("The change may still be in progress. Retry in a minute.")
                     .into());
             }
             Standing::NeverMade => return Err(self.never_made(id).await),
             Standing::Changed => {
                 let note = if kept.undo.revision.0 == 0 {
-                    "The console never heard whether its change was made, and the key is not as it was before: it may be \
-                     that change, or somebody else's. See the key's history; nothing was changed now."
+                    "The change was never confirmed, and the key has since been modified, either by that \
+                     change or by another client. Nothing was undone. Check the key's history."
                 } else {
-                    "The key was changed since; nothing was taken back."
+                    "The key was modified after this change; nothing was undone."
                 };
                 return self.lost(mine.actor(), cluster, key, revision, note.to_owned()).await;
             }
@@ -90,8 +90,8 @@ impl Keys {
         let what = (kept.value.as_bytes().to_vec(), lease);
         let mut edit = Self::put_of(permit.actor(), cluster, "key.restore", &kept.undo.key, before, what);
         edit.detail = match kept.undo.revision.0 {
-            0 => format!("takes back a change of {}", kept.undo.actor),
-            revision => format!("takes back revision {revision} by {}", kept.undo.actor),
+            0 => format!("undoes a change by {}", kept.undo.actor),
+            revision => format!("undoes revision {revision} by {}", kept.undo.actor),
         };
         edit.takes_back = Some(kept.undo.id.clone());
         edit.note = note.to_owned();
@@ -112,11 +112,11 @@ impl Keys {
         let client = self.key_client(cluster).await?;
         Ok(match client.member().lease(lease, false, ANSWER).await {
             Ok(lives) if lives.ttl > 0 => (PutLease::Of(lease), ""),
-            Ok(_) => (PutLease::None, "The lease that the key had has ended, so it has none now."),
+            Ok(_) => (PutLease::None, "The key's previous lease has expired or was revoked, so the key now has no lease."),
             // It has keys that are not the console's user's.
             Err(error) if error.is_denied() => (
                 PutLease::None,
-                "etcd does not let the console's user use the lease that the key had, so it has none now.",
+                "The console's etcd user cannot access the key's previous lease, so the key now has no lease.",
             ),
             Err(error) => return Err(key_problem(error)),
         })
@@ -130,8 +130,8 @@ impl Keys {
             tx.commit().await
         };
         match dropped.await {
-            Ok(()) => Problem::new(ProblemKind::Conflict, "There is nothing to take back: the change was never made")
-                .with_detail("The key is still what it was before.")
+            Ok(()) => Problem::new(ProblemKind::Conflict, "Nothing to undo: the change was never applied")
+                .with_detail("The key is unchanged.")
                 .into(),
             Err(error) => error.into(),
         }

@@ -127,7 +127,7 @@ impl Keys {
         // Many changed lines take longer than a task of the runtime should.
         tokio::task::spawn_blocking(move || merged(&query))
             .await
-            .map_err(|e| CoreError::caused("a merge broke off", e))?
+            .map_err(|e| CoreError::caused("the merge task failed", e))?
     }
 
     /// What is there, for somebody whose change was lost: masked for whoever may not read it.
@@ -202,7 +202,7 @@ fn merged(query: &MergeQuery) -> Result<Merged, CoreError> {
     let MergeQuery { base, mine, theirs } = query;
     for (field, text) in [("base", base), ("mine", mine), ("theirs", theirs)] {
         if text.len() > MERGE_MAX {
-            return Err(Problem::field(field, "Texts of more than 1.5 MiB are not merged here").into());
+            return Err(Problem::field(field, "Cannot merge values larger than 1.5 MiB").into());
         }
     }
     let (text, conflicts) = merge(base, mine, theirs);
@@ -213,15 +213,15 @@ fn merged(query: &MergeQuery) -> Result<Merged, CoreError> {
 /// snapshot that was closed.
 pub(super) fn missing(key: &Key, at: Option<Wide>) -> CoreError {
     let told = match at {
-        None => format!("There is no key {key}"),
-        Some(at) => format!("There was no key {key} at revision {}", at.0),
+        None => format!("Key {key} not found"),
+        Some(at) => format!("Key {key} not found at revision {}", at.0),
     };
     Problem { kind: ProblemKind::NotFound, ..Problem::field("key", told) }.into()
 }
 
 pub(super) fn masked_problem() -> CoreError {
     Problem::new(ProblemKind::Forbidden, "The value of this key is masked")
-        .with_detail("Reveal it where the key is shown, or ask with `reveal`: that is written to the audit trail.")
+        .with_detail("Reveal the value on the key's page, or set the `reveal` parameter. This is recorded in the audit log.")
         .into()
 }
 
@@ -280,7 +280,7 @@ mod tests {
             other => panic!("{other:?}"),
         };
         let (kind, told) = title(missing(&Key(b"a\xff".to_vec()), Some(Wide(5))));
-        assert_eq!((kind, told.as_str()), (ProblemKind::NotFound, "There was no key a\\xff at revision 5"));
-        assert_eq!(title(missing(&Key::raw("a"), None)).1, "There is no key a");
+        assert_eq!((kind, told.as_str()), (ProblemKind::NotFound, "Key a\\xff not found at revision 5"));
+        assert_eq!(title(missing(&Key::raw("a"), None)).1, "Key a not found");
     }
 }

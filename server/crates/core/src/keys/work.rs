@@ -106,7 +106,8 @@ impl Keys {
         let ranges: Vec<_> = bared.into_iter().map(|key| (key.0.clone(), key.end().map(|end| end.0))).collect();
         // At the revision that is copied: what was deleted since is still there.
         if self.count(&of.from, &ranges, of.revision.unwrap_or_default().0).await? > 0 {
-            let why = "Masked values are among them, and there they would not be masked: choose a prefix whose values are masked too";
+            let why = "The source has masked values that would not be masked at the destination: choose a masked \
+             destination prefix";
             return Err(Problem::field("to_prefix", why).into());
         }
         Ok(())
@@ -136,7 +137,7 @@ impl Keys {
         if actor.rights.prefixes(Action::WriteKeys, cluster).is_none() {
             return Ok(());
         }
-        let missing = || Problem::field("file", format!("There is no file {file} for this cluster (any more)"));
+        let missing = || Problem::field("file", format!("File {file} not found for this cluster; it may have expired"));
         let kept = self.key_file_of(cluster, file).await.map_err(|error| match error {
             CoreError::Problem(problem) if problem.kind == ProblemKind::NotFound => missing().into(),
             other => other,

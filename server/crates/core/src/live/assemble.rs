@@ -208,8 +208,8 @@ fn member(seat: &Seat, scene: &Scene<'_>, previous: Option<&ClusterView>) -> Mem
 fn judge<'a>(answer: &'a Answer, known: &Known, cluster_id: Option<u64>) -> Result<&'a StatusReply, String> {
     let reply = answer.outcome.as_ref().map_err(Clone::clone)?;
     match cluster_id {
-        Some(id) if id != reply.cluster_id => Err(format!("it answers for another cluster ({:x})", reply.cluster_id)),
-        _ if reply.member_id != known.id => Err(format!("another member answers in its place ({})", reply.member_id)),
+        Some(id) if id != reply.cluster_id => Err(format!("cluster ID mismatch: the endpoint belongs to cluster {:x}", reply.cluster_id)),
+        _ if reply.member_id != known.id => Err(format!("member ID mismatch: the endpoint belongs to member {}", reply.member_id)),
         _ => Ok(reply),
     }
 }

@@ -68,7 +68,7 @@ fn membership(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<New
                 push(happened, ClusterEventKind::MemberAdded, format!("{name} was added as a {role}"));
             }
             Some(before) if before.role == MemberRole::Learner && member.role == MemberRole::Voter => {
-                push(happened, ClusterEventKind::MemberPromoted, format!("{name} votes now"));
+                push(happened, ClusterEventKind::MemberPromoted, format!("{name} was promoted to voter"));
             }
             Some(_) => {}
         }
@@ -84,11 +84,11 @@ fn reachability(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<N
         let name = title(member);
         match (&before.reachability, &member.reachability) {
             (Reachability::Answering, Reachability::Unreachable { reason, .. }) => {
-                push(happened, ClusterEventKind::MemberLost, format!("{name} stopped answering: {reason}"));
+                push(happened, ClusterEventKind::MemberLost, format!("{name} became unreachable: {reason}"));
             }
             (Reachability::Unreachable { .. }, Reachability::Answering) => {
                 let again = if before.last_seen.is_some() { " again" } else { "" };
-                push(happened, ClusterEventKind::MemberBack, format!("{name} answers{again}"));
+                push(happened, ClusterEventKind::MemberBack, format!("{name} is reachable{again}"));
             }
             _ => {}
         }
@@ -99,7 +99,7 @@ fn leadership(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<New
     let Some((id, term)) = leader(&next.members) else {
         if let Some(old) = previous.leader.filter(|_| somebody_answers(next)) {
             let name = name_of(&previous.members, old);
-            push(happened, ClusterEventKind::LeaderLost, format!("There is no leader; {name} led until now"));
+            push(happened, ClusterEventKind::LeaderLost, format!("No leader; the previous leader was {name}"));
         }
         return;
     };
@@ -113,7 +113,7 @@ fn leadership(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<New
     if lost || news {
         let again = if known.is_some_and(|(old, _)| old == id) { " again" } else { "" };
         let name = name_of(&next.members, id);
-        push(happened, ClusterEventKind::LeaderChanged, format!("{name} leads{again} (term {term})"));
+        push(happened, ClusterEventKind::LeaderChanged, format!("{name} was elected leader{again} (term {term})"));
     }
 }
 
@@ -131,7 +131,7 @@ fn quorum(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<NewEven
             push(happened, ClusterEventKind::QuorumLost, format!("No quorum: {}", next.reachable_text()));
         }
         (Some(_), None) => {
-            push(happened, ClusterEventKind::QuorumBack, format!("Quorum again: {} of {} voters", t.healthy, t.voters));
+            push(happened, ClusterEventKind::QuorumBack, format!("Quorum restored: {} of {} voters", t.healthy, t.voters));
         }
         _ => {}
     }

@@ -403,7 +403,7 @@ impl Output {
                 message
             }
             Err(reason) => {
-                tracing::warn!(operation = %self.operation, %reason, "output cannot be replayed");
+                tracing::warn!(operation = %self.operation, %reason, "cannot replay operation output");
                 self.behind = false;
                 None
             }

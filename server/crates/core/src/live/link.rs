@@ -91,7 +91,7 @@ impl Link {
                 self.forget(&opening);
                 Err(reason)
             }
-            Err(_) if opening.peek().is_none() => Err("the way to it is still being opened".to_owned()),
+            Err(_) if opening.peek().is_none() => Err("still connecting".to_owned()),
             Err(_) => {
                 self.forget(&opening);
                 Err(EtcdError::Deadline { deadline }.to_string())
@@ -107,7 +107,7 @@ impl Link {
                 let endpoint = endpoints.endpoint(&record, &address).await?;
                 MemberClient::connect(&endpoint).map_err(|e| e.to_string())
             });
-            let joined = async move { task.await.unwrap_or_else(|e| Err(format!("the way to it broke: {e}"))) };
+            let joined = async move { task.await.unwrap_or_else(|e| Err(format!("the connection task failed: {e}"))) };
             joined.boxed().shared()
         })
         .clone()
@@ -137,6 +137,6 @@ impl Endpoints for DirectEndpoints {
             .map(|m| &m.client_url)
             .or(member.client_urls.first())
             .map(MemberEndpoint::direct)
-            .ok_or_else(|| "it has not started yet".to_owned())
+            .ok_or_else(|| "the member has not started yet".to_owned())
     }
 }

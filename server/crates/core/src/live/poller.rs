@@ -308,13 +308,13 @@ impl Poller {
                 self.list.pending = false;
                 match list {
                     Ok(list) => return self.adopt(applied, list),
-                    Err(reason) => tracing::debug!(cluster = %self.record.id, %reason, "no member list"),
+                    Err(reason) => tracing::debug!(cluster = %self.record.id, %reason, "cannot read the member list"),
                 }
             }
             Ok(Reply::Latencies { line, reading }) => self.take_latencies(line, reading),
             // Only a panic in the ask; the member is asked again.
             Err(e) => {
-                tracing::error!(cluster = %self.record.id, error = %e, "an ask broke");
+                tracing::error!(cluster = %self.record.id, error = %e, "a polling task failed");
                 self.lines.iter_mut().for_each(|l| l.pending = false);
                 self.list.pending = false;
             }

@@ -49,7 +49,7 @@ impl Recorder {
                     return;
                 }
                 Err(reason) => {
-                    tracing::warn!(cluster = %batch.cluster, %reason, "events cannot be kept yet");
+                    tracing::warn!(cluster = %batch.cluster, %reason, "cannot store cluster events; will retry");
                 }
             }
             tokio::select! {

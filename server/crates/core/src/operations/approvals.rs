@@ -90,7 +90,7 @@ impl Operations {
     pub async fn check_approval(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalCheck, CoreError> {
         let row = self.approval_for(permit, id).await?;
         if row.request.kind == RULE_OFF {
-            return Err(CoreError::conflict("This request is about the rule itself; there is no plan"));
+            return Err(CoreError::conflict("This request is to disable the two-person rule, so it has no plan"));
         }
         let plan = self.make_plan(permit, &row.request.kind, read(&row.params)?).await?;
         Ok(ApprovalCheck { same: is_reviewed(&plan, &row)?, plan: self.plan_view(&plan).await? })
@@ -214,7 +214,7 @@ impl Operations {
         let (request, params) = (&row.request, read::<Value>(&row.params)?);
         let scope = Scope::Cluster(request.cluster.clone());
         let own = RunPermit::of_another(asker, request.class, scope)
-            .ok_or_else(|| CoreError::internal("who asked may not run it, and that was asked before"))?;
+            .ok_or_else(|| CoreError::internal("the requester unexpectedly lacks permission to run the operation"))?;
         let plan = match self.make_plan(&own, &request.kind, params.clone()).await {
             Err(CoreError::Problem(problem)) if problem.kind == ProblemKind::Forbidden => {
                 return Err(self.void(request, &problem.title).await?);
@@ -239,7 +239,7 @@ impl Operations {
     /// A request that `actor` sees.
     async fn approval_row(&self, actor: &Actor, id: &ApprovalId) -> Result<ApprovalRow, CoreError> {
         let row = self.store.approval(id).await?.filter(|row| actor.rights.sees(&row.request.cluster));
-        row.ok_or_else(|| CoreError::not_found("request", id))
+        row.ok_or_else(|| CoreError::not_found("approval request", id))
     }
 
     /// Tells tabs of a request, and its cluster's page how many wait. Best effort: pages read again.
@@ -252,7 +252,7 @@ impl Operations {
             Ok::<_, CoreError>(())
         };
         if let Err(error) = told.await {
-            tracing::warn!(request = %id, error = chain(&error), "tabs were not told");
+            tracing::warn!(request = %id, error = chain(&error), "cannot publish an approval request update");
         }
     }
 }
@@ -273,10 +273,10 @@ fn still_open(request: &ApprovalRequest) -> Result<(), CoreError> {
     let by = &request.decided_by;
     let title = match request.state {
         ApprovalState::Open => return Ok(()),
-        ApprovalState::Approved => format!("{by} approved this already"),
-        ApprovalState::Rejected => format!("{by} rejected this already"),
-        ApprovalState::Withdrawn => format!("{by} took this back"),
-        ApprovalState::Expired => "Nobody decided this in time; plan anew and start it".to_owned(),
+        ApprovalState::Approved => format!("{by} already approved this request"),
+        ApprovalState::Rejected => format!("{by} already rejected this request"),
+        ApprovalState::Withdrawn => format!("{by} withdrew this request"),
+        ApprovalState::Expired => "This request has expired; plan and start the operation again".to_owned(),
         ApprovalState::Void => format!("This request is void: {}", request.decision),
     };
     Err(CoreError::conflict(title))
@@ -284,11 +284,11 @@ fn still_open(request: &ApprovalRequest) -> Result<(), CoreError> {
 
 /// Why a request that was open a moment ago was not decided.
 async fn decided_meanwhile(tx: &mut Tx, id: &ApprovalId) -> Result<CoreError, CoreError> {
-    let row = tx.approval(id).await?.ok_or_else(|| CoreError::not_found("request", id))?;
+    let row = tx.approval(id).await?.ok_or_else(|| CoreError::not_found("approval request", id))?;
     let expired = ApprovalRequest { state: ApprovalState::Expired, ..row.request.clone() };
     // Open still: its time is over.
     let now = if row.request.state == ApprovalState::Open { expired } else { row.request };
-    Ok(still_open(&now).err().unwrap_or_else(|| CoreError::conflict("This was decided already")))
+    Ok(still_open(&now).err().unwrap_or_else(|| CoreError::conflict("This request has already been decided")))
 }
 
 /// Whether `plan` is still the plan that the request shows.
@@ -298,5 +298,5 @@ fn is_reviewed(plan: &Plan, row: &ApprovalRow) -> Result<bool, CoreError> {
 }
 
 fn read<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, CoreError> {
-    serde_json::from_str(text).map_err(|e| CoreError::caused("a kept request cannot be read", e))
+    serde_json::from_str(text).map_err(|e| CoreError::caused("cannot read a stored approval request", e))
 }

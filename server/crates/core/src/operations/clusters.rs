@@ -62,14 +62,14 @@ impl Operations {
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
         let mut tx = self.store.begin().await?;
         if tx.notes_of(id).await?.two_persons {
-            let why = format!("{} has the two-person rule; switch it off first", record.name);
+            let why = format!("The two-person rule is enabled for {}; disable it first", record.name);
             return Err(Problem::new(ProblemKind::Conflict, why)
-                .with_detail("Forgetting it and taking it in again would be a way around the rule.")
+                .with_detail("Removing the cluster from the console and adopting it again would bypass the rule.")
                 .into());
         }
         tx.delete_cluster(id).await.map_err(|error| match error {
             StoreError::Claimed { by, .. } => {
-                CoreError::conflict(format!("Operation {by} works on {}; wait until it has ended", record.name))
+                CoreError::conflict(format!("Operation {by} is in progress on {}; wait for it to finish", record.name))
             }
             other => other.into(),
         })?;

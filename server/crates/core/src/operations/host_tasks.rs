@@ -157,7 +157,7 @@ impl Operations {
         let task = task.filter(mine);
         let task = task.ok_or_else(|| CoreError::not_found("task", id))?;
         if let Some(by) = &row.operation {
-            return Err(CoreError::conflict(format!("Operation {by} works on {}; wait until it has ended", row.name)));
+            return Err(CoreError::conflict(format!("Operation {by} is in progress on {}; wait for it to finish", row.name)));
         }
         self.drop_task(&task, AuditDraft::by(permit.actor(), "host_task.forget", &row.name)).await
     }
@@ -188,7 +188,7 @@ impl Operations {
     pub(crate) async fn tasks_changed(&self, host: &HostId) {
         match self.store.host_tasks().await {
             Ok(tasks) => self.show_unfenced(&tasks),
-            Err(error) => tracing::warn!(error = chain(&error), "tasks of hosts were not looked at"),
+            Err(error) => tracing::warn!(error = chain(&error), "cannot read host tasks"),
         }
         self.publish(LiveMessage::HostChanged { host: host.clone() });
     }
@@ -197,7 +197,7 @@ impl Operations {
         match self.advance_task(task).await {
             Ok(outcome) => outcome,
             Err(error) => {
-                tracing::warn!(task = %task.id, error = chain(&error), "a task of a host was not looked at");
+                tracing::warn!(task = %task.id, error = chain(&error), "cannot process a host task");
                 Outcome::Refused
             }
         }
@@ -211,7 +211,8 @@ impl Operations {
         match turn(&task, &host, restored) {
             Turn::Claimed => Ok(Outcome::Settled),
             Turn::Restored => {
-                let why = "The console was restored from a copy of its database, and this is of before. Look at the host, then try again, or forget this task";
+                let why = "The console was restored from a backup, so this task may be out of date. Check the host, then \
+                 retry or remove the task";
                 self.note_problem(&task, why).await?;
                 Ok(Outcome::Settled)
             }
@@ -228,7 +229,7 @@ impl Operations {
                 Ok(Outcome::Settled)
             }
             Turn::Tried => {
-                let why = "It was tried and ended by hand before it was done. Try again, or forget this task";
+                let why = "A user stopped the previous attempt before it finished. Retry or remove the task";
                 self.note_problem(&task, why).await?;
                 Ok(Outcome::Settled)
             }
@@ -242,7 +243,7 @@ impl Operations {
     async fn try_task(&self, task: &HostTask) -> Result<Outcome, CoreError> {
         // A fence protects data, and is never put off.
         if !task.rescued && self.clusters.maintenance_of(&task.cluster).await?.is_some() {
-            self.note_problem(task, "It waits until the maintenance of its cluster is over").await?;
+            self.note_problem(task, "Waiting for the cluster's maintenance window to end").await?;
             return Ok(Outcome::Refused);
         }
         let params = OperationParams::FinishRemoval(FinishRemovalParams { task: task.id.clone() });
@@ -253,7 +254,7 @@ impl Operations {
         }
         match self.accept(&plan, CONSOLE, AuditDraft::by_console("operation.start", &plan.title)).await {
             Ok(operation) => {
-                tracing::info!(%operation, host = %task.host, "a host is back; its removal is finished");
+                tracing::info!(%operation, host = %task.host, "host is reachable again; finishing the member removal");
                 Ok(Outcome::Settled)
             }
             // Somebody claimed the host since the plan was made.
@@ -277,7 +278,7 @@ impl Operations {
             Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(Outcome::Settled),
             Err(error) => Err(error),
             Ok(()) => {
-                tracing::info!(operation = %stuck.id, "a fence that got stuck is tried again");
+                tracing::info!(operation = %stuck.id, "retrying a paused fencing operation");
                 Ok(Outcome::TriedAgain)
             }
         }

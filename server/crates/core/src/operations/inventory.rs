@@ -200,7 +200,7 @@ impl Inventory for ConsoleInventory {
 
     async fn content(&self, cluster: &ClusterTarget, member: &str, revision: Option<Wide>) -> Result<Content, String> {
         let found = cluster.members.iter().find(|known| known.name == member);
-        let found = found.ok_or_else(|| format!("{member} is no member of {}", cluster.name))?;
+        let found = found.ok_or_else(|| format!("{member} is not a member of {}", cluster.name))?;
         let engine = self.0.engine().map_err(words)?;
         let client = engine.planner().client(cluster, found).await?;
         let read = match content(&client, revision).await {
@@ -378,7 +378,7 @@ impl Operations {
                 self.note_on_cluster(&summary);
                 if !summary.state.unfinished() {
                     if let Err(error) = self.backups.clear_scratch_of(id).await {
-                        tracing::warn!(operation = %id, %error, "what an operation left of a snapshot was not removed");
+                        tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
                     }
                     self.look_at_units_of(summary.cluster.as_ref()).await;
                 }
@@ -387,7 +387,7 @@ impl Operations {
                 }
                 self.publish(LiveMessage::Operation { summary, steps, entry });
             }
-            Err(error) => tracing::warn!(operation = %id, error = chain(&error), "tabs were not told"),
+            Err(error) => tracing::warn!(operation = %id, error = chain(&error), "cannot publish an operation update"),
         }
     }
 
@@ -395,7 +395,7 @@ impl Operations {
     async fn tell_hosts_of(&self, id: &OperationId) {
         match self.store.hosts_of_operation(id).await {
             Ok(hosts) => hosts.into_iter().for_each(|host| self.publish(LiveMessage::HostChanged { host })),
-            Err(error) => tracing::warn!(operation = %id, error = chain(&error), "tabs were not told of its hosts"),
+            Err(error) => tracing::warn!(operation = %id, error = chain(&error), "cannot publish updates for the hosts of an operation"),
         }
     }
 
@@ -405,7 +405,7 @@ impl Operations {
         match self.store.cluster(id).await {
             Ok(Some(record)) => self.clusters.look_at_units_soon(&record),
             Ok(None) => {}
-            Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "units were not looked at"),
+            Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "cannot refresh the state of systemd units"),
         }
     }
 

@@ -39,7 +39,7 @@ impl Operations {
                 return Err(CoreError::not_found("snapshot", id));
             }
             if !rights.allows(Action::ReadSnapshots, &scope_of(snapshot.whose())) {
-                let why = format!("A restore takes the right to read {}: be an admin in its cluster", snapshot.name);
+                let why = format!("Restoring {} requires permission to read it: you need the admin role in its cluster", snapshot.name);
                 self.audit.record_denial(permit.actor(), "permit.read_snapshots", &snapshot.name, &why).await;
                 return Err(Problem::new(ProblemKind::Forbidden, why).into());
             }

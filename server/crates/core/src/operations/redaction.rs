@@ -22,8 +22,8 @@ pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
         step.undo.clear();
     }
     plan.checks.clear();
-    plan.runbook = "# Your rules narrow which keys you see, so this does not say what is done\n".into();
-    plan.warnings = vec!["Which keys this is about is not shown: your rules narrow which ones you see.".into()];
+    plan.runbook = "# The runbook is hidden because your key rules restrict which keys you can see\n".into();
+    plan.warnings = vec!["The affected keys are hidden because your key rules restrict which keys you can see.".into()];
 }
 
 #[cfg(test)]

@@ -89,13 +89,13 @@ impl Operations {
     ) -> Result<Option<Vec<OperationRow>>, CoreError> {
         let stuck = self.taken_over(plan).await?;
         if let Some(by) = self.claimed(plan, &stuck).await? {
-            return Err(busy(&by, "one of its hosts or its name"));
+            return Err(busy(&by, "the cluster name or a required host"));
         }
         if !reviewed {
             return Ok(None);
         }
         if !plan.startable() {
-            return Err(CoreError::conflict("A check fails, so this cannot start; the plan says which and what to do"));
+            return Err(CoreError::conflict("Cannot start the operation: a check failed. See the plan for details"));
         }
         if let Some(cluster) = &plan.cluster {
             self.clusters.check_maintenance(cluster, &plan.cluster_name, user).await?;
@@ -157,7 +157,7 @@ impl Operations {
                 if let Some(cluster) = plan.cluster.as_ref().filter(|_| covered(plan))
                     && tx.notes_of(cluster).await?.two_persons
                 {
-                    let title = format!("{} has the two-person rule by now; plan anew", plan.cluster_name);
+                    let title = format!("The two-person rule is now enabled for {}; plan the operation again", plan.cluster_name);
                     return Err(CoreError::conflict(title));
                 }
                 None
@@ -215,7 +215,7 @@ impl Operations {
 pub(crate) async fn whatever_the_caller_does(
     work: impl Future<Output = Result<(), CoreError>> + Send + 'static,
 ) -> Result<(), CoreError> {
-    tokio::spawn(work).await.map_err(|error| CoreError::caused("an operation could not be taken up", error))?
+    tokio::spawn(work).await.map_err(|error| CoreError::caused("cannot start the operation's task", error))?
 }
 
 /// Whether a cluster's two-person rule covers the start of `plan`.
@@ -228,8 +228,8 @@ fn covered(plan: &Plan) -> bool {
 }
 
 fn busy(by: &OperationId, what: &str) -> CoreError {
-    Problem::new(ProblemKind::Conflict, format!("Operation {by} claims {what}"))
-        .with_detail("Wait until it has ended, or open it and decide there.")
+    Problem::new(ProblemKind::Conflict, format!("Operation {by} has locked {what}"))
+        .with_detail("Wait for that operation to finish, or open it and choose an action.")
         .into()
 }
 
@@ -315,7 +315,7 @@ mod tests {
         let ada = crate::actor::Actor::cli();
         for choice in [Choice::Retry, Choice::Skip, Choice::Undo, Choice::Proceed] {
             let refused = Problem::from(console.operations.steer(&ada, &row.id, choice).await.expect_err("kept off"));
-            assert!(refused.title.contains("bea has demo under maintenance"), "{choice:?}: {refused:?}");
+            assert!(refused.title.contains("bea has a maintenance window on demo"), "{choice:?}: {refused:?}");
         }
         console.operations.steer(&ada, &row.id, Choice::HandOver).await.expect("that lets go of the cluster");
         assert!(console.clusters.check_maintenance(&cluster, "demo", &bea).await.is_ok(), "whoever has it goes on");

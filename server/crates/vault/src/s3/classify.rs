@@ -52,7 +52,7 @@ pub(crate) fn classify(error: &Error, asked: Asked<'_>) -> VaultError {
     if let Some(region) = between(&text, "<Region>", "</Region>") {
         return VaultError::Setting {
             field: "region",
-            what: format!("The bucket is in the region {region}; set that"),
+            what: format!("The bucket is in region {region}; enter that region"),
         };
     }
     match code {
@@ -63,13 +63,15 @@ pub(crate) fn classify(error: &Error, asked: Asked<'_>) -> VaultError {
         "RequestTimeTooSkewed" => VaultError::Denied {
             place,
             what: format!(
-                "{} because the clocks of the console and the store are more than 15 minutes apart; set them right",
+                "{}: the clocks of the console and the object store differ by more than 15 minutes \
+                 (RequestTimeTooSkewed); synchronize them",
                 asked.doing
             ),
         },
         "NoSuchUpload" => VaultError::Remote {
             place,
-            detail: "it gave the unfinished upload up; a rule of the bucket may remove those too early".into(),
+            detail: "NoSuchUpload: the multipart upload was aborted; a bucket lifecycle rule may be removing \
+             incomplete uploads too early".into(),
         },
         _ if SECRET.contains(&code) => rejected(asked, code),
         "InvalidRequest" | "MissingContentMD5" if message.to_ascii_lowercase().contains("content-md5") => {
@@ -79,7 +81,7 @@ pub(crate) fn classify(error: &Error, asked: Asked<'_>) -> VaultError {
         _ if FULL.contains(&code) => VaultError::Full { place, detail: said },
         _ if REGION.contains(&code) || text.contains("incorrectly configured region") => VaultError::Setting {
             field: "region",
-            what: "The bucket is in another region; set the one that the store shows for it".into(),
+            what: "The bucket is in another region; enter the region that the object store shows for it".into(),
         },
         _ if BUSY.contains(&code) => VaultError::Unreachable { place, detail: said },
         _ => by_kind(error, asked, &said),
@@ -110,7 +112,8 @@ fn by_kind(error: &Error, asked: Asked<'_>, said: &str) -> VaultError {
         Error::PermissionDenied { .. } => VaultError::Denied {
             place,
             what: format!(
-                "{}; let the access key's policy allow s3:GetObject, s3:PutObject, s3:DeleteObject, s3:AbortMultipartUpload and s3:ListBucket there",
+                "{}: permission denied; allow s3:GetObject, s3:PutObject, s3:DeleteObject, \
+                 s3:AbortMultipartUpload and s3:ListBucket in the access key's policy",
                 asked.doing
             ),
         },
@@ -202,7 +205,7 @@ mod tests {
     #[test]
     fn without_a_code_the_status_decides() {
         let denied = Error::PermissionDenied { path: "a.db".into(), source: "403".into() };
-        assert!(matches!(classify(&denied, ASKED), VaultError::Denied { what, .. } if what.starts_with("write; let")));
+        assert!(matches!(classify(&denied, ASKED), VaultError::Denied { what, .. } if what.starts_with("write: permission denied; allow")));
         let elsewhere = "<Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region>";
         let error = classify(&Error::Generic { store: "S3", source: elsewhere.into() }, ASKED);
         assert_eq!((error.field(), error.to_string().contains("eu-west-1")), (Some("region"), true));

@@ -75,7 +75,8 @@ async fn drive(
         tracing::warn!(
             place = &*bucket.place,
             name,
-            "an unfinished upload could not be aborted; a rule of the bucket that aborts incomplete multipart uploads removes its parts"
+            "cannot abort an incomplete multipart upload; use an AbortIncompleteMultipartUpload lifecycle rule \
+             to remove its parts"
         );
     }
     Err(error.map_or_else(|| VaultError::ended(name), |error| bucket.failed(name, "write", &error)))

@@ -43,7 +43,7 @@ impl Backups {
         let (service, id, stop) = (self.clone(), id.clone(), self.stop.clone());
         self.throwaways.tasks.spawn(stop.run_until_cancelled_owned(async move {
             if let Err(error) = service.check_content(&id).await {
-                tracing::warn!(snapshot = %id, error = chain(&error), "what is in a snapshot was not noted");
+                tracing::warn!(snapshot = %id, error = chain(&error), "cannot record the content of a snapshot");
             }
             locked(&service.throwaways.unread).remove(&id);
         }));
@@ -124,7 +124,7 @@ impl Backups {
             tracing::warn!(
                 snapshot = snapshot.name,
                 error = chain(&error),
-                "it was not noted that etcd refused a snapshot"
+                "cannot record that etcd rejected a snapshot"
             );
         }
     }
@@ -139,10 +139,10 @@ impl Backups {
         match found {
             Ok(at) => tx.set_snapshot_content(&snapshot.id, Some(at.revision), Some(&at.content), "").await?,
             Err(Lifeless { why, refused: true, .. }) => {
-                tx.refuse_snapshot(&snapshot.id, &format!("It cannot be restored: {why}")).await?;
+                tx.refuse_snapshot(&snapshot.id, &format!("The snapshot cannot be restored: {why}")).await?;
             }
             Err(Lifeless { why, .. }) => {
-                let problem = format!("What is in it could not be gone through: {why}");
+                let problem = format!("The snapshot's content could not be verified: {why}");
                 tx.set_snapshot_content(&snapshot.id, None, None, &problem).await?;
             }
         }

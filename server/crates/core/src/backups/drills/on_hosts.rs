@@ -75,14 +75,14 @@ impl Backups {
         field: &str,
     ) -> Result<(HostId, String), CoreError> {
         let Some(row) = self.store.host(host).await? else {
-            return Err(Problem::field(field, "There is no such host").into());
+            return Err(Problem::field(field, "Host not found").into());
         };
         let own = cluster.is_some() && row.cluster.as_ref() == cluster;
         let actor = permit.actor();
         if !own && !actor.rights.allows(A::ACTION, &Scope::Global) {
             let least = A::ACTION.least_role();
             let why = format!(
-                "{} carries no member of this cluster: a drill on it takes the role {least} in the console",
+                "{} hosts no member of this cluster: a drill on it requires the global {least} role",
                 row.name
             );
             self.audit.record_denial(actor, "snapshot.drill", &row.name, &why).await;
@@ -97,12 +97,12 @@ impl Backups {
     /// Why not, in words.
     pub(super) async fn fit_for_drill(&self, host: &HostId, drill: &DrillId, bytes: u64) -> Result<Fit, String> {
         let row = self.store.host(host).await.map_err(|error| chain(&error))?;
-        let row = row.ok_or("The host that was chosen is not registered any more")?;
+        let row = row.ok_or("The selected host is no longer registered")?;
         if row.operation.is_some() {
-            return Err(format!("An operation works on {}: wait until it has ended", row.name));
+            return Err(format!("An operation is in progress on {}: wait for it to finish", row.name));
         }
         let reached =
-            self.hosts.connected(host).await.map_err(|why| format!("{} cannot be reached: {why}", row.name))?;
+            self.hosts.connected(host).await.map_err(|why| format!("{} is unreachable: {why}", row.name))?;
         let room = HostRoom::of(reached, drill.as_str());
         let arch = room.look(bytes).await.map_err(|error| error.to_string())?;
         Ok(Fit { room, arch })
@@ -140,14 +140,14 @@ impl Backups {
             Err(problem) => Some(Err(problem.into())),
             Ok(()) => {
                 let limit = limit(snapshot.bytes.0);
-                let late = |_| Err(format!("it did not end within {} minutes", limit.as_secs() / 60).into());
+                let late = |_| Err(format!("the drill timed out after {} minutes", limit.as_secs() / 60).into());
                 let work = timeout(limit, self.live_there(snapshot, &fit, limit));
                 cancel.run_until_cancelled(work).await.map(|ended| ended.unwrap_or_else(late))
             }
         };
         let Err(error) = fit.room.clear().await else { return There { found, left: false } };
-        tracing::warn!(host = drill.host_name, error = %error, "what a drill left on a host is not removed yet");
-        let rest = format!("What it left on {} is removed once that answers", drill.host_name);
+        tracing::warn!(host = drill.host_name, error = %error, "cannot remove the files of a restore drill from a host; will retry");
+        let rest = format!("The drill's files on {} will be removed when the host is reachable", drill.host_name);
         let more = |lifeless: Lifeless| Lifeless { why: format!("{}. {rest}", lifeless.why), ..lifeless };
         let found = found.map(|found| found.map_err(more));
         There { found, left: true }
@@ -167,10 +167,10 @@ impl Backups {
         let recovered = begun.elapsed();
         // It lies there now.
         if let Err(error) = here.clear().await {
-            tracing::warn!(error = %error, "a database on its way to a host was not removed here");
+            tracing::warn!(error = %error, "cannot remove the local copy of a snapshot after uploading it to a host");
         }
         let read = content(etcd.client(), Some(etcd.revision())).await;
-        let at = read.map_err(|error| format!("it was restored, but could not be read: {error}"))?;
+        let at = read.map_err(|error| format!("the snapshot was restored, but its keys could not be read: {error}"))?;
         Ok(Found { at, recovered })
     }
 
@@ -181,7 +181,7 @@ impl Backups {
         for version in candidates(snapshot.version) {
             match releases::fetch_release(base, version, arch, &cache, &mut |_| {}).await {
                 Ok(release) => return Ok(Programs { version, release }),
-                Err(error) => problem = format!("etcd {version} could not be brought to the console: {error}"),
+                Err(error) => problem = format!("cannot download etcd {version} to the console: {error}"),
             }
         }
         Err(problem)
@@ -200,7 +200,7 @@ impl Backups {
     /// Removes what drills that have ended left on a host, if it is reached.
     async fn sweep_host(&self, host: &HostId) {
         if let Err(why) = self.try_sweep_host(host).await {
-            tracing::debug!(%host, why, "what drills left on a host stays for now");
+            tracing::debug!(%host, why, "cannot remove the files of earlier restore drills from a host; will retry");
         }
     }
 
@@ -214,7 +214,7 @@ impl Backups {
         for id in left {
             HostRoom::of(reached.clone(), id.as_str()).clear().await.map_err(|error| error.to_string())?;
             self.left_nothing(&id).await.map_err(words)?;
-            tracing::info!(%host, drill = %id, "what a drill left on a host was removed");
+            tracing::info!(%host, drill = %id, "removed the files of a restore drill from a host");
         }
         Ok(())
     }

@@ -21,13 +21,13 @@ impl Backups {
     pub(super) async fn member_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
         join_all(record.members.iter().map(|member| async move {
             let read = timeout(DEADLINE, self.files_of(member)).await;
-            read.unwrap_or_else(|_| unread(member, "its host did not answer in time".into()))
+            read.unwrap_or_else(|_| unread(member, "the connection to the host timed out".into()))
         }))
         .await
     }
 
     async fn files_of(&self, member: &ClusterMemberRecord) -> MemberFiles {
-        let Some(id) = &member.host else { return unread(member, "the console knows no host of it".into()) };
+        let Some(id) = &member.host else { return unread(member, "no host is registered for this member".into()) };
         let host = match self.hosts.connected(id).await {
             Ok(host) => host,
             Err(why) => return unread(member, why),
@@ -35,20 +35,20 @@ impl Backups {
         let mut found = MemberFiles { member: member.name.clone(), files: Vec::new(), problem: String::new() };
         let mut problems = Vec::new();
         if member.layout.conf.is_empty() {
-            problems.push("the console knows no configuration file of it".to_owned());
+            problems.push("the path of the configuration file is unknown".to_owned());
         } else {
             match host.read_file(&member.layout.conf, CAP, true).await {
                 Ok(Some(file)) if !file.truncated => {
                     found.files.push((member.layout.conf.clone(), String::from_utf8_lossy(&file.bytes).into_owned()));
                 }
-                Ok(Some(_)) => problems.push(format!("{} is too long", member.layout.conf)),
-                Ok(None) => problems.push(format!("there is no {}", member.layout.conf)),
+                Ok(Some(_)) => problems.push(format!("{} is too large", member.layout.conf)),
+                Ok(None) => problems.push(format!("{} not found", member.layout.conf)),
                 Err(error) => problems.push(format!("{}: {error}", member.layout.conf)),
             }
         }
         match unit_text(&host, &member.layout.unit).await {
             Ok(Some(text)) => found.files.push((member.layout.unit.clone(), text)),
-            Ok(None) => problems.push("the console knows no unit of it".to_owned()),
+            Ok(None) => problems.push("the systemd unit is unknown".to_owned()),
             Err(why) => problems.push(format!("{}: {why}", member.layout.unit)),
         }
         found.problem = problems.join("; ");

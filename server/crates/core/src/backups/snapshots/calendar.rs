@@ -25,7 +25,7 @@ pub(super) fn problems(given: &NewSchedule) -> Vec<FieldError> {
     }
     let mut wrong = wrong(&lines, &given.time_zone);
     if given.jitter_seconds > JITTER_MAX_SECONDS {
-        let message = format!("At most {JITTER_MAX_SECONDS} seconds, which is a day");
+        let message = format!("Enter at most {JITTER_MAX_SECONDS} seconds (one day)");
         wrong.push(FieldError { field: "jitter_seconds".into(), message });
     }
     wrong
@@ -42,17 +42,18 @@ fn wrong(lines: &[(&str, &str)], time_zone: &str) -> Vec<FieldError> {
     let mut at = |field: &str, message: String| wrong.push(FieldError { field: field.into(), message });
     let zone = zone(time_zone);
     if zone.is_none() {
-        at("time_zone", "Give a time zone by its name, as Europe/Berlin or UTC".into());
+        at("time_zone", "Enter a time zone name, such as Europe/Berlin or UTC".into());
     }
     for (field, line) in lines {
         match (line_of(line), zone) {
             (None, _) => at(
                 field,
-                "Give minute, hour, day of month, month and day of week, as in '0 */6 * * *' for every six hours"
+                "Enter minute, hour, day of month, month and day of week, such as '0 */6 * * *' for every six \
+                 hours"
                     .into(),
             ),
             (Some(line), Some(zone)) if after(&line, zone, Timestamp(0)).is_none() => {
-                at(field, "No day ever fits this line".into());
+                at(field, "This cron expression never matches a date".into());
             }
             _ => {}
         }

@@ -16,7 +16,7 @@ use quorate_domain::{
 use quorate_vault::{Vault as Place, VaultError, names};
 
 /// What a row says while it is looked at.
-const BEING_CHECKED: &str = "It is being checked again; if it stays like this, check it again";
+const BEING_CHECKED: &str = "Verification in progress; if this status persists, verify the snapshot again";
 
 /// While it lives, a snapshot is being checked.
 struct Checking(Backups, SnapshotId);
@@ -41,19 +41,19 @@ impl Backups {
     ) -> Result<Snapshot, CoreError> {
         let row = self.snapshot_for(permit, id).await?;
         if row.state != SnapshotState::Failed {
-            return Err(CoreError::conflict(format!("{} did not fail, so there is nothing to check again", row.name)));
+            return Err(CoreError::conflict(format!("{} has not failed; only failed snapshots can be verified again", row.name)));
         }
         let vault = self.vault_row(&row.vault).await?;
         let place = self.place(&vault).await?;
         if row.encrypted && !place.can_decrypt() {
-            let problem = Problem::new(ProblemKind::Conflict, format!("{} cannot be decrypted here", row.name));
+            let problem = Problem::new(ProblemKind::Conflict, format!("Cannot decrypt {}", row.name));
             return Err(problem
-                .with_detail("Give its vault the age identity first; its digest is of what is in it.")
+                .with_detail("Add the age identity to the backup storage first. The checksum covers the decrypted content.")
                 .into());
         }
         self.demand_vault_of(&row, &vault.vault, &place).await?;
         if !locked(&self.snapshots.checked).insert(id.clone()) {
-            return Err(CoreError::conflict(format!("{} is being checked already", row.name)));
+            return Err(CoreError::conflict(format!("{} is already being verified", row.name)));
         }
         let checking = Checking(self.clone(), id.clone());
         let reading = self.hold_snapshot(id)?;
@@ -65,7 +65,7 @@ impl Backups {
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             let _reading = reading;
             if let Err(error) = service.check(&row, &place, checking).await {
-                tracing::warn!(snapshot = row.name, error = chain(&error), "what came of a check was not kept");
+                tracing::warn!(snapshot = row.name, error = chain(&error), "cannot record the result of a snapshot verification");
             }
         }));
         self.tell_snapshot(id).await
@@ -116,7 +116,7 @@ async fn look(row: &Snapshot, place: &Place) -> Result<Snapshot, VaultError> {
     let known = manifest.filter(Snapshot::is_good).or_else(|| (!row.sha256.is_empty()).then(|| row.clone()));
     let Some(known) = known else {
         let what =
-            "nothing tells what it was to be: its manifest is not there; delete it, and take another one".to_owned();
+            "the manifest is missing, so the expected checksum is unknown; delete the snapshot and take a new one".to_owned();
         return Err(VaultError::Corrupt { name: row.name.clone(), what });
     };
     let written = place.verify(&row.name, &known.sha256).await?;

@@ -101,7 +101,7 @@ impl Backups {
             Err(error) => return Err(self.not_as_it_was(&snapshot, &place, error).await),
         };
         if !snapshot.encrypted && bytes != snapshot.bytes.0 {
-            let what = format!("the file has {bytes} bytes, and had {}", snapshot.bytes);
+            let what = format!("the file has {bytes} bytes, expected {}", snapshot.bytes);
             let error = VaultError::Corrupt { name: snapshot.name.clone(), what };
             return Err(self.not_as_it_was(&snapshot, &place, error).await);
         }
@@ -152,7 +152,7 @@ impl Backups {
         };
         let (members, problem) = match (read, name) {
             (Ok(Some(members)), _) => (members, String::new()),
-            (Ok(None), Some(name)) => (Vec::new(), format!("{name} is not there any more")),
+            (Ok(None), Some(name)) => (Vec::new(), format!("{name} no longer exists")),
             (Ok(None), None) => (Vec::new(), String::new()),
             (Err(error), _) => (Vec::new(), error.to_string()),
         };
@@ -162,7 +162,7 @@ impl Backups {
     async fn good_file(&self, id: &SnapshotId) -> Result<(Snapshot, Place), CoreError> {
         let snapshot = self.snapshot_row(id).await?;
         if !snapshot.is_good() {
-            let problem = Problem::new(ProblemKind::Conflict, format!("{} is not a good snapshot", snapshot.name));
+            let problem = Problem::new(ProblemKind::Conflict, format!("{} is incomplete or has failed", snapshot.name));
             return Err(problem.with_detail(snapshot.problem).into());
         }
         let place = self.place(&self.vault_row(&snapshot.vault).await?).await?;

@@ -18,7 +18,7 @@ const SILENT: Duration = Duration::from_secs(300);
 const BYTES_A_SECOND: u64 = 5 << 20;
 
 /// What a task is said to have come to that broke.
-pub(super) const BROKE: &str = "The console failed at it; its log says why";
+pub(super) const BROKE: &str = "Internal error; see the console's log";
 
 /// How long a snapshot of about so many bytes may show nothing new.
 pub(super) fn patience(bytes: u64) -> Duration {
@@ -46,12 +46,12 @@ impl Backups {
                 Ok(row) if row.bytes.0 == before => break,
                 Ok(row) => before = row.bytes.0,
                 // Nobody knows how far it is.
-                Err(error) => tracing::warn!(snapshot = %id, error = chain(&error), "how far it is was not read"),
+                Err(error) => tracing::warn!(snapshot = %id, error = chain(&error), "cannot read the progress of a snapshot"),
             }
         }
         let words = Problem::from(self.untidied(vault)).title;
         if let Err(error) = self.shut_until_it_answers(vault, &words, taking).await {
-            tracing::warn!(vault = vault.name, error = chain(&error), "that a vault does not answer was not kept");
+            tracing::warn!(vault = vault.name, error = chain(&error), "cannot record that backup storage is not responding");
         }
         Err(words)
     }
@@ -96,13 +96,13 @@ mod tests {
         let (answers, disk) = oneshot::channel::<()>();
         let taking = tokio::spawn(async move {
             let _ = disk.await;
-            Err("It was cancelled".to_owned())
+            Err("The snapshot was cancelled".to_owned())
         });
         let ended = console.backups.unless_it_hangs(&row.id, &vault, Duration::from_millis(1), taking).await;
-        assert_eq!(ended, Err("The vault local does not answer".into()));
+        assert_eq!(ended, Err("Backup storage local is not responding".into()));
         assert_eq!(
             console.backups.default_vault().await.expect("a vault").vault.problem,
-            "The vault local does not answer"
+            "Backup storage local is not responding"
         );
         let shut = || locked(&console.backups.snapshots.untidied).contains(&vault.id);
         assert!(shut());

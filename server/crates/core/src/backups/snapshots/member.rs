@@ -12,7 +12,7 @@ const CAUGHT_UP: u64 = 1000;
 /// Why there is nobody, in words.
 pub(super) fn candidates(view: &ClusterView) -> Result<Vec<&MemberView>, String> {
     if view.leader.is_none() {
-        return Err("no leader is followed by a majority, so nobody knows whose data is the newest".into());
+        return Err("no leader has a quorum, so the member with the latest data is unknown".into());
     }
     let term = view.members.iter().filter_map(status).map(|status| status.raft_term.0).max().unwrap_or_default();
     let mut reasons = Vec::new();
@@ -25,7 +25,7 @@ pub(super) fn candidates(view: &ClusterView) -> Result<Vec<&MemberView>, String>
     }
     fit.sort_by_key(|(leads, lag, member)| (*leads, *lag, member.id));
     match fit.is_empty() {
-        true => Err(format!("no member can be asked ({})", reasons.join("; "))),
+        true => Err(format!("no member is eligible ({})", reasons.join("; "))),
         false => Ok(fit.into_iter().map(|(.., member)| member).collect()),
     }
 }
@@ -39,7 +39,7 @@ pub(super) fn named<'a>(view: &'a ClusterView, name: &str) -> Result<&'a MemberV
     let member = member.ok_or_else(|| format!("the cluster has no member {name}"))?;
     match &member.reachability {
         Reachability::Answering => Ok(member),
-        Reachability::Unreachable { reason, .. } => Err(format!("{name} does not answer: {reason}")),
+        Reachability::Unreachable { reason, .. } => Err(format!("{name} is unreachable: {reason}")),
     }
 }
 
@@ -52,11 +52,11 @@ fn unfit(view: &ClusterView, member: &MemberView, term: u64) -> Option<String> {
     let Some(status) = status(member) else {
         return Some(match &member.reachability {
             Reachability::Unreachable { reason, .. } => reason.clone(),
-            Reachability::Answering => "it has not answered yet".into(),
+            Reachability::Answering => "it has not responded yet".into(),
         });
     };
     if status.leader != view.leader || status.raft_term.0 < term {
-        return Some("it is cut off from the others".into());
+        return Some("it is partitioned from the other members".into());
     }
     // NOSPACE does not affect the data, and a backup is wanted most before space is reclaimed.
     if member.has_alarm(CORRUPT) {

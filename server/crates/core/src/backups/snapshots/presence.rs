@@ -27,15 +27,16 @@ fn setting(vault: &VaultId) -> String {
 /// What is told of a place that is not the vault.
 fn not_there(vault: &Vault) -> Problem {
     let what = match &vault.place {
-        VaultPlace::Local { .. } => "Is its disk mounted?",
-        VaultPlace::S3 { .. } => "Is it the right bucket and prefix, and was it emptied?",
+        VaultPlace::Local { .. } => "Check that the disk is mounted.",
+        VaultPlace::S3 { .. } => "Check the bucket and prefix, and whether the bucket was emptied.",
     };
     let place = place_words(&vault.place);
     // One without snapshots may as well begin anew, which only a person can say.
-    let anew = if vault.snapshots == 0 { " If the place is right, save the vault's settings once more." } else { "" };
-    let title = format!("Nothing of the vault {} is found at {place}: {what}{anew}", vault.name);
+    let anew = if vault.snapshots == 0 { " If the location is correct, save the storage settings again." } else { "" };
+    let title = format!("Backup storage {} not found at {place}. {what}{anew}", vault.name);
     Problem::new(ProblemKind::Conflict, title).with_detail(
-        "Its snapshots stay as they are. Put the place right and try again; what is gone for good can be forgotten.",
+        "The snapshot records are unchanged. Fix the location and retry. Snapshots that are permanently lost \
+         can be removed from the console.",
     )
 }
 
@@ -129,9 +130,9 @@ impl Backups {
 
     /// What is told of a vault that was not looked through since the start, or hangs since then.
     pub(super) fn untidied(&self, vault: &Vault) -> CoreError {
-        let title = format!("The vault {} does not answer", vault.name);
+        let title = format!("Backup storage {} is not responding", vault.name);
         Problem::new(ProblemKind::Unavailable, title)
-            .with_detail("Does its disk? Nothing is written there before it does and what was left there is gone.")
+            .with_detail("Check its disk. Writes are suspended until the disk responds and incomplete files are removed.")
             .into()
     }
 

@@ -99,7 +99,7 @@ impl Backups {
     pub(super) fn leave(&self, row: &Snapshot, though_read: bool) -> Result<Leaving, CoreError> {
         self.snapshots.readers.leave(&row.id, though_read).map_err(|why| {
             Problem::new(ProblemKind::Conflict, format!("{} {why}", row.name))
-                .with_detail("Wait until downloads, drills, restores and deletions of it have ended.")
+                .with_detail("Wait for downloads, drills, restores and deletions of this snapshot to finish.")
         })?;
         Ok(Leaving { service: self.clone(), id: row.id.clone() })
     }

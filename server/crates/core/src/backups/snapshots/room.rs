@@ -20,12 +20,12 @@ pub(super) fn within_budget(vault: &Vault, bytes: u64) -> Result<(), CoreError> 
     }
     let (used, budget) = (mebibytes(vault.used.0), mebibytes(budget.0));
     let title = format!(
-        "The vault {} may hold {budget} MiB, {used} MiB are in it, and this takes {} MiB more",
+        "Backup storage {} has a size limit of {budget} MiB: {used} MiB used, {} MiB more needed",
         vault.name,
         mebibytes(bytes)
     );
     Err(Problem::new(ProblemKind::Conflict, title)
-        .with_detail("Delete snapshots there, let a schedule keep fewer, or raise the budget.")
+        .with_detail("Delete snapshots, reduce a schedule's retention, or raise the size limit.")
         .into())
 }
 
@@ -111,7 +111,7 @@ impl Backups {
                 return Ok(name);
             }
         }
-        Err(CoreError::conflict("Too many snapshots were begun in this minute; try again in the next one"))
+        Err(CoreError::conflict("Too many snapshots were started in the last minute; retry in a minute"))
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
         };
         assert!(within_budget(&vault, 4 << 20).is_ok());
         let refused = within_budget(&vault, (4 << 20) + 1).map_err(Problem::from).expect_err("too much");
-        assert_eq!(refused.title, "The vault disk may hold 10 MiB, 6 MiB are in it, and this takes 5 MiB more");
+        assert_eq!(refused.title, "Backup storage disk has a size limit of 10 MiB: 6 MiB used, 5 MiB more needed");
         vault.budget = None;
         assert!(within_budget(&vault, u64::MAX).is_ok());
     }

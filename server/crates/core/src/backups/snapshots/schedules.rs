@@ -106,7 +106,7 @@ impl Backups {
         // A store may take its time to delete.
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             if let Err(error) = service.apply_retention(&id).await {
-                tracing::warn!(schedule = %id, error = chain(&error), "old snapshots were not deleted");
+                tracing::warn!(schedule = %id, error = chain(&error), "cannot delete old snapshots");
             }
         }));
         self.schedule_of(permit, &schedule.id).await
@@ -149,7 +149,7 @@ impl Backups {
             return Err(Problem::invalid(wrong).into());
         }
         if self.store.vault(&given.vault).await?.is_none() {
-            return Err(Problem::field("vault", "There is no such vault").into());
+            return Err(Problem::field("vault", "Backup storage not found").into());
         }
         let chosen = given.drill_host.as_ref();
         if let Some(host) = chosen.filter(|_| before.is_none_or(|before| before.drill_host.as_ref() != chosen)) {
@@ -164,7 +164,7 @@ impl Backups {
             if let Some(due) = schedule.next_at.filter(|due| calendar::with_jitter(&schedule, *due) <= now)
                 && let Err(error) = self.begin_due(&schedule, due, now).await
             {
-                tracing::warn!(schedule = %schedule.id, error = chain(&error), "a schedule was not begun");
+                tracing::warn!(schedule = %schedule.id, error = chain(&error), "cannot start a scheduled snapshot");
             }
         }
         Ok(())
@@ -272,11 +272,11 @@ impl Backups {
 
     async fn retire(&self, rows: &[Snapshot]) {
         for row in rows {
-            let draft = AuditDraft::by_console("snapshot.delete", &row.name).detail("retention of its schedule");
+            let draft = AuditDraft::by_console("snapshot.delete", &row.name).detail("expired under the schedule's retention");
             // What broke off is in the trail since it was begun.
             let draft = Some(draft).filter(|_| row.is_good());
             if let Err(error) = self.drop_snapshot(row, draft).await {
-                tracing::info!(snapshot = row.name, error = chain(&error), "an old snapshot stays for now");
+                tracing::info!(snapshot = row.name, error = chain(&error), "cannot delete an expired snapshot; will retry");
             }
         }
     }
@@ -295,5 +295,5 @@ pub(crate) fn next_drill(given: &NewSchedule, now: Timestamp) -> Option<Timestam
 fn words(given: &NewSchedule) -> String {
     let state = if given.enabled { "on" } else { "off" };
     let drills = given.drill_host.as_ref().map_or_else(String::new, |host| format!(", drills on {host}"));
-    format!("{} in {}, {state}, into {}{drills}", given.cron, given.time_zone, given.vault)
+    format!("{} in {}, {state}, to {}{drills}", given.cron, given.time_zone, given.vault)
 }

@@ -80,16 +80,16 @@ impl Backups {
         let (name, host) = (member.name.clone(), member.host.clone());
         let address = MemberAddress { name, host, client_urls: member.client_urls.clone() };
         let way = tokio::time::timeout(BEGIN, self.clusters.endpoint(record, &address)).await;
-        let endpoint = way.map_err(|_| "there was no way to it in time".to_owned())??;
+        let endpoint = way.map_err(|_| "the connection timed out".to_owned())??;
         let client = MemberClient::connect(&endpoint).map_err(|error| error.to_string())?;
         let status = client.status(BEGIN).await.map_err(|error| error.to_string())?;
         if status.is_learner {
-            return Err("it only learns".into());
+            return Err("it is a learner".into());
         }
         let has_v2_keys = client.has_v2_keys().await;
         let mut stream = client.snapshot(BEGIN).await.map_err(|error| error.to_string())?;
         let first = stream.next(CHUNK).await.map_err(|error| error.to_string())?;
-        let first = first.ok_or("it sent nothing")?;
+        let first = first.ok_or("it sent no data")?;
         Ok(Source {
             stream,
             first,
@@ -131,7 +131,8 @@ impl Backups {
             self.note_progress_at_times(snapshot, &mut told).await;
             next = stream.next(CHUNK).await.map_err(|error| {
                 let (have, all) = (snapshot.bytes.0 >> 20, snapshot.expected.0 >> 20);
-                Broken::Because(format!("{member} broke off after {have} of {all} MiB: {error}. Take it again"))
+                Broken::Because(format!("The transfer from {member} was interrupted after {have} of {all} MiB: {error}. Take a new \
+                 snapshot"))
             })?;
         }
         Ok(())

@@ -126,7 +126,7 @@ impl Backups {
         let row = self.snapshot_for(permit, id).await?;
         let token = locked(&self.snapshots.running).get(id).cloned();
         let token = token.filter(|_| row.state == SnapshotState::Taking);
-        let token = token.ok_or_else(|| CoreError::conflict(format!("{} is not being taken any more", row.name)))?;
+        let token = token.ok_or_else(|| CoreError::conflict(format!("{} is no longer in progress", row.name)))?;
         self.audit.record(AuditDraft::by(permit.actor(), "snapshot.cancel", &row.name)).await?;
         token.cancel();
         Ok(())
@@ -169,7 +169,7 @@ impl Backups {
                 }
             }
             // Another one of this cluster, or of this operation, is on its way.
-            ended.changed().await.map_err(|_| "the console stops".to_owned())?;
+            ended.changed().await.map_err(|_| "the console is shutting down".to_owned())?;
         }
     }
 
@@ -226,8 +226,9 @@ impl Backups {
         match &order.origin {
             Origin::Operation { operation: by } if *by == operation.id => Ok(()),
             _ => Err(NotBegun::Busy(
-                Problem::new(ProblemKind::Conflict, format!("Operation {} restores the cluster", operation.id))
-                    .with_detail("Snapshots go on when it has ended; it takes its own before it changes anything.")
+                Problem::new(ProblemKind::Conflict, format!("Operation {} is restoring the cluster", operation.id))
+                    .with_detail("Snapshots resume when the operation finishes. It takes its own snapshot before making \
+                     changes.")
                     .into(),
             )),
         }
@@ -249,7 +250,7 @@ impl Backups {
             (Ok(()), Err(_)) => {}
             // Its row stays as it is; the next start finds it.
             (Err(error), _) => {
-                tracing::error!(snapshot = name, error = chain(&error), "how a snapshot ended was not kept");
+                tracing::error!(snapshot = name, error = chain(&error), "cannot record the result of a snapshot");
             }
         }
     }
@@ -263,12 +264,12 @@ impl Backups {
             Ok(Ok(good)) => return Ok(good),
             Ok(Err(broken)) => self.words_of(broken),
             Err(error) => {
-                tracing::error!(snapshot = name, %error, "taking a snapshot broke");
+                tracing::error!(snapshot = name, %error, "the snapshot task failed");
                 BROKE.to_owned()
             }
         };
         if let Err(error) = room::delete_own(&place, &id, &name).await {
-            tracing::warn!(snapshot = name, error = chain(&error), "what is left of a snapshot was not deleted");
+            tracing::warn!(snapshot = name, error = chain(&error), "cannot delete the files of a failed snapshot");
         }
         Err(words)
     }
@@ -294,7 +295,7 @@ impl Backups {
         loop {
             match change().await {
                 Err(CoreError::Store(error)) if error.passes() => {
-                    tracing::warn!(error = chain(&error), "how a snapshot ended is not kept yet");
+                    tracing::warn!(error = chain(&error), "cannot record the result of a snapshot; will retry");
                     if stop.run_until_cancelled(sleep(AGAIN)).await.is_none() {
                         return Err(error.into());
                     }
@@ -339,8 +340,8 @@ impl Backups {
     fn words_of(&self, broken: Broken) -> String {
         match broken {
             Broken::Because(words) => words,
-            Broken::Cancelled if self.stop.is_cancelled() => "The console was stopped while it was being taken".into(),
-            Broken::Cancelled => "It was cancelled".into(),
+            Broken::Cancelled if self.stop.is_cancelled() => "The console stopped while taking the snapshot".into(),
+            Broken::Cancelled => "The snapshot was cancelled".into(),
         }
     }
 
@@ -363,7 +364,7 @@ impl Backups {
 
     async fn tell_ended(&self, id: &SnapshotId) {
         if let Err(error) = self.tell_snapshot(id).await {
-            tracing::warn!(snapshot = %id, error = chain(&error), "tabs were not told how a snapshot ended");
+            tracing::warn!(snapshot = %id, error = chain(&error), "cannot publish the result of a snapshot");
         }
     }
 
@@ -382,7 +383,7 @@ impl Backups {
             return;
         }
         if let Err(error) = self.note_progress(snapshot).await {
-            tracing::warn!(snapshot = snapshot.name, error = chain(&error), "how far it is was not kept");
+            tracing::warn!(snapshot = snapshot.name, error = chain(&error), "cannot record the progress of a snapshot");
         }
         *told = Instant::now();
     }
@@ -398,7 +399,7 @@ impl Backups {
         if let Origin::Schedule { schedule } = &good.origin
             && let Err(error) = self.apply_retention(schedule).await
         {
-            tracing::warn!(%schedule, error = chain(&error), "old snapshots were not deleted");
+            tracing::warn!(%schedule, error = chain(&error), "cannot delete old snapshots");
         }
     }
 }
@@ -408,5 +409,5 @@ fn members(view: &ClusterView, wanted: Option<&str>) -> Result<Vec<MemberView>, 
         Some(name) => member::named(view, name).map(|member| vec![member.clone()]),
         None => member::candidates(view).map(|all| all.into_iter().take(TRIES).cloned().collect()),
     };
-    found.map_err(|why| CoreError::conflict(format!("No snapshot can be taken of {} now: {why}", view.name)))
+    found.map_err(|why| CoreError::conflict(format!("Cannot take a snapshot of {}: {why}", view.name)))
 }

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 /// How long a start waits for a disk.
 const DISK: Duration = Duration::from_secs(5);
-const STOPPED: &str = "The console was stopped while it was being taken";
+const STOPPED: &str = "The console stopped while taking the snapshot";
 
 /// While it lives, nobody writes into a vault.
 pub(super) struct Untidied(Backups, VaultId);
@@ -65,9 +65,9 @@ impl Backups {
             service.tidy_vault(&vault, &rows).await;
         });
         if timeout(DISK, tidied).await.is_err() {
-            tracing::warn!(vault = name, "a vault does not answer; nothing is written there until it does");
+            tracing::warn!(vault = name, "backup storage is not responding; writes are suspended until it responds");
             for row in here {
-                self.fail_left(&row, "its vault did not answer then").await;
+                self.fail_left(&row, "the backup storage did not respond at the next start").await;
             }
         }
     }
@@ -81,14 +81,14 @@ impl Backups {
             Ok(true) => {}
             Ok(false) => {
                 for row in left {
-                    self.fail_left(row, "its vault was not there then").await;
+                    self.fail_left(row, "the backup storage was not found at the next start").await;
                 }
                 return;
             }
             Err(error) => return self.not_tidied(vault, left, &error).await,
         }
         if let Err(error) = place.clean().await {
-            tracing::warn!(vault = vault.vault.name, error = chain(&error), "what was left in a vault was not deleted");
+            tracing::warn!(vault = vault.vault.name, error = chain(&error), "cannot delete incomplete files from backup storage");
         }
         for row in left {
             if let Err(error) = self.settle(row, &place).await {
@@ -101,10 +101,10 @@ impl Backups {
         tracing::warn!(
             vault = vault.vault.name,
             error = chain(error),
-            "what was left in a vault was not looked through"
+            "cannot check backup storage for incomplete files"
         );
         for row in left {
-            self.fail_left(row, "its vault did not answer then").await;
+            self.fail_left(row, "the backup storage did not respond at the next start").await;
         }
     }
 
@@ -131,7 +131,7 @@ impl Backups {
             super::unless_gone(tx.assign_snapshot(&good.id, cluster).await)?;
         }
         let draft = AuditDraft::by_console("snapshot.take_up", &good.name);
-        draft.detail("it was whole when the console was stopped").write(&mut tx, self.clock.now()).await?;
+        draft.detail("the snapshot was complete when the console stopped").write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         self.snapshots.tell_end();
         let good = self.tell_snapshot(&good.id).await?;
@@ -141,7 +141,7 @@ impl Backups {
 
     /// It came to nothing; `why` more is known, if more is.
     async fn fail_left(&self, row: &Snapshot, why: &str) {
-        let words = if why.is_empty() { STOPPED.to_owned() } else { format!("{STOPPED}, and {why}; check it again") };
+        let words = if why.is_empty() { STOPPED.to_owned() } else { format!("{STOPPED}, and {why}; verify the snapshot again") };
         let failed = async {
             let mut tx = self.store.begin().await?;
             if tx.snapshot(&row.id).await?.is_some_and(|row| row.state == SnapshotState::Taking) {
@@ -152,7 +152,7 @@ impl Backups {
             self.tell_snapshot(&row.id).await
         };
         if let Err(error) = failed.await {
-            tracing::warn!(snapshot = row.name, error = chain(&error), "how a snapshot ended was not kept");
+            tracing::warn!(snapshot = row.name, error = chain(&error), "cannot record the result of a snapshot");
         }
     }
 
@@ -166,8 +166,8 @@ impl Backups {
             }
             std::fs::DirBuilder::new().mode(0o700).create(&scratch)
         });
-        let cleared = cleared.await.map_err(|error| CoreError::caused("a folder was not cleared", error))?;
-        cleared.map_err(|error| CoreError::caused("the folder for snapshots on their way was not cleared", error))
+        let cleared = cleared.await.map_err(|error| CoreError::caused("the scratch directory cleanup task failed", error))?;
+        cleared.map_err(|error| CoreError::caused("cannot clear the scratch directory", error))
     }
 }
 

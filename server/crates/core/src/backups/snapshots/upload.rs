@@ -71,7 +71,7 @@ impl Backups {
         let (service, body) = (self.clone(), complete(body, new.bytes));
         // In a task of its own: whoever hangs up drops the request, and what came so far has to go all the same.
         let task = tokio::spawn(async move { service.see_upload_through(job, new.bytes, body).await });
-        task.await.map_err(|error| CoreError::caused("an upload broke", error))?
+        task.await.map_err(|error| CoreError::caused("the upload task failed", error))?
     }
 
     async fn begin_upload(&self, permit: &Permit<act::ManageSnapshots>, new: &NewUpload) -> Result<Job, CoreError> {
@@ -115,7 +115,7 @@ impl Backups {
             }
             Err(error) => {
                 if let Err(error) = room::delete_own(&place, &id, &name).await {
-                    tracing::warn!(snapshot = name, error = chain(&error), "what is left of an upload was not deleted");
+                    tracing::warn!(snapshot = name, error = chain(&error), "cannot delete the files of a failed upload");
                 }
                 self.until_written(|| self.forget_upload(&id)).await?;
                 self.publish(LiveMessage::SnapshotGone { snapshot: id });
@@ -126,7 +126,7 @@ impl Backups {
 
     async fn forget_upload(&self, id: &SnapshotId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.fail_snapshot(id, "It broke off").await?;
+        tx.fail_snapshot(id, "The upload was interrupted").await?;
         tx.delete_snapshot(id).await?;
         tx.commit().await?;
         Ok(())
@@ -203,7 +203,7 @@ impl Backups {
 
     fn cancelled(&self) -> CoreError {
         match self.stop.is_cancelled() {
-            true => Problem::new(ProblemKind::Unavailable, "The console is stopping; send the file again later").into(),
+            true => Problem::new(ProblemKind::Unavailable, "The console is shutting down; upload the file again later").into(),
             false => CoreError::conflict("The upload was cancelled"),
         }
     }
@@ -221,7 +221,7 @@ fn complete<E: Send + 'static>(
                 Ok(Some((chunk, (body, received))))
             }
             Ok(None) if announced.is_none_or(|announced| announced == received) => Ok(None),
-            _ => Err(io::Error::other("the upload was interrupted; send the file again")),
+            _ => Err(io::Error::other("the upload was interrupted; upload the file again")),
         }
     })
     .boxed()
@@ -235,7 +235,7 @@ fn unreadable(error: io::Error) -> CoreError {
 fn unfit(error: VaultError) -> CoreError {
     match error {
         VaultError::Corrupt { what, .. } => {
-            Problem::field("file", format!("This is no whole database of etcd: {what}")).into()
+            Problem::field("file", format!("Invalid etcd snapshot: {what}")).into()
         }
         error => vault_problem(error),
     }

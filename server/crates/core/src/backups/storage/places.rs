@@ -30,7 +30,7 @@ impl Apart {
         if now == self.0 {
             return Ok(());
         }
-        Err(CoreError::conflict("Vaults were changed in the same moment; look at them and try again"))
+        Err(CoreError::conflict("The backup storage settings were changed concurrently; review them and retry"))
     }
 }
 
@@ -46,7 +46,8 @@ impl Backups {
         for (other, real) in others.iter().zip(places) {
             if let Some(field) = place.meets(&real).or_else(|| new.place.meets(&other.place)) {
                 let message = format!(
-                    "The vault {} is there, or one lies within the other: each would take the other's files for its own. Give another place",
+                    "This location overlaps backup storage {}, so their files would conflict. Choose another \
+                     location",
                     other.name
                 );
                 return Err(Problem::field(field, message).into());

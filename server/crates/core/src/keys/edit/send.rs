@@ -75,7 +75,7 @@ impl Keys {
     pub(in crate::keys) async fn send_edit(&self, edit: Edit) -> Result<EditAnswer, CoreError> {
         let service = self.clone();
         let sending = tokio::spawn(async move { service.log_and_send(&edit).await });
-        sending.await.map_err(|e| CoreError::caused("a change of a key broke off", e))?
+        sending.await.map_err(|e| CoreError::caused("the key write task failed", e))?
     }
 
     async fn log_and_send(&self, edit: &Edit) -> Result<EditAnswer, CoreError> {
@@ -87,16 +87,16 @@ impl Keys {
                 let mut note = format!("{note} {}", edit.note);
                 let draft = row(AuditOutcome::Ok, &format!("revision {revision}"));
                 if let Err(error) = self.note_done(edit, undo.as_ref(), revision, draft).await {
-                    tracing::error!(cluster = %edit.cluster, error = chain(&error), "a change that was made is not noted");
-                    note += " The change was made, but the console could not note that: the audit trail has only its \
-                             beginning, and it cannot be taken back here.";
+                    tracing::error!(cluster = %edit.cluster, error = chain(&error), "cannot record a completed key change");
+                    note += " The change was applied, but the console could not record the result: the audit log shows \
+                     only its start, and the change cannot be undone in the console.";
                 }
                 self.await_index(&edit.cluster, wide(revision)).await;
                 let note = note.trim().to_owned();
                 Ok(EditAnswer { outcome: EditOutcome::Done, revision: wide(revision), undo, theirs: None, note })
             }
             Sent::Lost { revision, note } => {
-                let said = format!("somebody else was faster. {note}");
+                let said = format!("conflict with a concurrent change. {note}");
                 self.drop_kept(undo.as_ref(), row(AuditOutcome::Failed, said.trim_end_matches(". "))).await?;
                 self.lost(&edit.actor, &edit.cluster, &edit.key, revision, note).await
             }
@@ -177,8 +177,8 @@ impl Keys {
         };
         let seen = edit.before.as_ref().map_or(0, |pair| pair.mod_revision);
         let detail = match seen {
-            0 => "begun, a new key".to_owned(),
-            seen => format!("begun, over revision {seen}"),
+            0 => "started, new key".to_owned(),
+            seen => format!("started, replacing revision {seen}"),
         };
         edit.row(object, AuditOutcome::Ok, &detail).write(&mut tx, now).await?;
         tx.commit().await?;
@@ -231,13 +231,14 @@ impl Keys {
             match self.look(edit).await {
                 Ok(Look::Done(revision)) => {
                     let note = format!(
-                        "etcd's answer was lost ({lost}); the cluster was asked again, and the change is there."
+                        "The response from etcd was lost ({lost}), but a new read confirmed that the change \
+                         was applied."
                     );
                     return Sent::Done { revision, note };
                 }
                 Ok(Look::Other { revision, between }) => {
-                    let between = if between { " Yours may have been there in between: see its history." } else { "" };
-                    let note = format!("etcd's answer was lost; somebody else changed the key meanwhile.{between}");
+                    let between = if between { " Your change may have been applied and then overwritten: check the key's history." } else { "" };
+                    let note = format!("The response from etcd was lost, and another client has changed the key.{between}");
                     return Sent::Lost { revision, note };
                 }
                 // A change on its way can still arrive: what is not there now is looked for once more after a pause.
@@ -245,7 +246,7 @@ impl Keys {
                 Ok(Look::Untouched) => untouched = true,
                 Err(error) => {
                     let error = CoreError::from(error);
-                    tracing::warn!(cluster = %edit.cluster, error = chain(&error), "a change's outcome cannot be read yet");
+                    tracing::warn!(cluster = %edit.cluster, error = chain(&error), "cannot determine the outcome of a key change yet");
                 }
             }
             if Instant::now() >= end {
@@ -331,19 +332,19 @@ fn refusal(action: &str, error: EtcdError) -> CoreError {
 }
 
 fn not_there(lost: &EtcdError) -> CoreError {
-    Problem::new(ProblemKind::Unreachable, "The cluster did not say whether it took the change")
+    Problem::new(ProblemKind::Unreachable, "The cluster did not confirm the change")
         .with_detail(format!(
-            "{lost}. The key was read again, twice, and nothing was changed so far; the change may still arrive. Look \
-             at the key before you save again: as long as it is as you saw it, saving again cannot do it twice."
+            "{lost}. Two further reads found the key unchanged, but the change may still be applied. Check the \
+             key before you save again. If the key is unchanged, saving again cannot apply the change twice."
         ))
         .into()
 }
 
 fn nobody_knows(lost: &EtcdError) -> CoreError {
-    Problem::new(ProblemKind::Unreachable, "It is not known whether the change was made")
+    Problem::new(ProblemKind::Unreachable, "The outcome of the change is unknown")
         .with_detail(format!(
-            "{lost}, and no member could be read since. What the change overwrites is kept: once the cluster answers, \
-             look at the key, and take the change back or save again."
+            "{lost}, and no member has been readable since. The previous value is saved. When the cluster is \
+             reachable, check the key, then undo the change or save again."
         ))
         .into()
 }
@@ -394,7 +395,7 @@ mod tests {
         for error in [not_there(&lost), nobody_knows(&lost)] {
             let CoreError::Problem(problem) = error else { panic!("a problem") };
             assert_eq!(problem.kind, ProblemKind::Unreachable);
-            assert!(problem.detail.starts_with("no answer within 5 s"), "{}", problem.detail);
+            assert!(problem.detail.starts_with(&lost.to_string()), "{}", problem.detail);
         }
     }
 }

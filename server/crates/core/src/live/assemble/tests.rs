@@ -167,7 +167,7 @@ fn a_silent_member_stays_with_what_it_said_last() {
     assert!(lost.status.is_some());
     let view = stage.step(60_000, &[says(5, 1), says(5, 1), REFUSED]);
     assert!(matches!(view.members[2].reachability, Reachability::Unreachable { since: s, .. } if s == since));
-    assert_eq!(view.health().text, "At risk: 2 of 3 voters, the next loss stops writes");
+    assert_eq!(view.health().text, "At risk: 2 of 3 voters, one more failure stops writes");
     assert_eq!(view.alarms, Vec::<String>::new());
 }
 
@@ -246,8 +246,8 @@ fn an_answer_from_elsewhere_is_no_answer() {
         Reachability::Unreachable { reason, .. } => reason.clone(),
         Reachability::Answering => String::new(),
     };
-    assert_eq!(reason(1), "it answers for another cluster (bad)");
-    assert_eq!(reason(2), "another member answers in its place (4d)");
+    assert_eq!(reason(1), "cluster ID mismatch: the endpoint belongs to cluster bad");
+    assert_eq!(reason(2), "member ID mismatch: the endpoint belongs to member 4d");
 }
 
 #[test]

@@ -29,13 +29,13 @@ fn starting_to_look_is_no_event() {
 fn a_killed_leader_is_one_loss_one_election() {
     let mut stage = running();
     let lost = told(&mut stage, |s| _ = s.step(250, &[REFUSED, says(5, 1), says(5, 1)]));
-    assert_eq!(lost, [(K::MemberLost, "m1 stopped answering: connection refused".into())]);
+    assert_eq!(lost, [(K::MemberLost, "m1 became unreachable: connection refused".into())]);
     let leaderless = told(&mut stage, |s| _ = s.step(250, &[REFUSED, no_leader(5), no_leader(5)]));
-    assert_eq!(leaderless, [(K::LeaderLost, "There is no leader; m1 led until now".into())]);
+    assert_eq!(leaderless, [(K::LeaderLost, "No leader; the previous leader was m1".into())]);
     let elected = told(&mut stage, |s| _ = s.step(250, &[REFUSED, says(6, 3), says(6, 3)]));
-    assert_eq!(elected, [(K::LeaderChanged, "m3 leads (term 6)".into())]);
+    assert_eq!(elected, [(K::LeaderChanged, "m3 was elected leader (term 6)".into())]);
     let back = told(&mut stage, |s| _ = s.step(250, &[says(6, 3), says(6, 3), says(6, 3)]));
-    assert_eq!(back, [(K::MemberBack, "m1 answers again".into())]);
+    assert_eq!(back, [(K::MemberBack, "m1 is reachable again".into())]);
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_change_between_two_ticks_is_still_told_once() {
     let mut stage = running();
     assert_eq!(
         told(&mut stage, |s| _ = s.step(1000, &[says(7, 1), says(5, 1), says(7, 1)])),
-        [(K::LeaderChanged, "m1 leads again (term 7)".into())]
+        [(K::LeaderChanged, "m1 was elected leader again (term 7)".into())]
     );
     assert!(told(&mut stage, |s| _ = s.step(1000, &[says(7, 1), says(7, 1), says(7, 1)])).is_empty());
 }
@@ -72,7 +72,7 @@ fn members_come_are_promoted_and_go() {
     assert!(told(&mut stage, |s| _ = s.step(1000, &agreed)).is_empty(), "its first answer is no return");
     stage.known[3].role = MemberRole::Voter;
     let promoted = told(&mut stage, |s| _ = s.step(1000, &agreed));
-    assert_eq!(promoted, [(K::MemberPromoted, "m4 votes now".into())]);
+    assert_eq!(promoted, [(K::MemberPromoted, "m4 was promoted to voter".into())]);
     stage.known.remove(3);
     let removed = told(&mut stage, |s| _ = s.step(1000, &agreed[..3]));
     assert_eq!(removed, [(K::MemberRemoved, "m4 was removed".into())]);

@@ -44,7 +44,7 @@ impl Poller {
         let reading = match reading {
             Ok(reading) => reading,
             Err(reason) => {
-                tracing::debug!(cluster = %self.record.id, %reason, "no latencies");
+                tracing::debug!(cluster = %self.record.id, %reason, "cannot read latency metrics");
                 return;
             }
         };

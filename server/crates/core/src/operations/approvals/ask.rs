@@ -38,7 +38,7 @@ impl Operations {
         params: &Value,
         reason: &str,
     ) -> Result<ApprovalId, CoreError> {
-        let cluster = plan.cluster.as_ref().ok_or_else(|| CoreError::internal("a rule without a cluster"))?;
+        let cluster = plan.cluster.as_ref().ok_or_else(|| CoreError::internal("the two-person rule applies to a plan without a cluster"))?;
         let wanted = Wanted {
             cluster,
             cluster_name: &plan.cluster_name,
@@ -55,7 +55,7 @@ impl Operations {
     /// Makes a request; asking again for the same is the same request.
     pub(super) async fn ask(&self, actor: &Actor, wanted: Wanted<'_>, reason: &str) -> Result<ApprovalId, CoreError> {
         let said = if reason.is_empty() {
-            Err(format!("{} has the two-person rule: say why, and somebody else approves it", wanted.cluster_name))
+            Err(format!("The two-person rule is enabled for {}: enter a reason for the approver", wanted.cluster_name))
         } else {
             tidy_reason(reason)
         };
@@ -63,7 +63,7 @@ impl Operations {
         let Wanted { cluster, cluster_name, kind, class, title, digest, params, view } = wanted;
         let mut tx = self.store.begin().await?;
         if !tx.notes_of(cluster).await?.two_persons {
-            return Err(CoreError::conflict(format!("{cluster_name} has no two-person rule any more; plan anew")));
+            return Err(CoreError::conflict(format!("The two-person rule is no longer enabled for {cluster_name}; plan the operation again")));
         }
         let open: Vec<ApprovalRequest> =
             tx.open_approvals(Some(cluster)).await?.into_iter().map(|of| of.at(now)).collect();
@@ -75,8 +75,8 @@ impl Operations {
             end_in(&mut tx, same, same.state, "", now).await?;
         }
         if open.len() >= OPEN_MAX {
-            let full = format!("{OPEN_MAX} requests wait in {cluster_name} already");
-            return Err(Problem::new(ProblemKind::Conflict, full).with_detail("Decide or withdraw some first.").into());
+            let full = format!("{cluster_name} has reached the limit of {OPEN_MAX} open approval requests");
+            return Err(Problem::new(ProblemKind::Conflict, full).with_detail("Approve, reject or withdraw some requests first.").into());
         }
         let id = ApprovalId::from_random(self.random());
         let token = match &actor.via {
@@ -113,5 +113,5 @@ impl Operations {
 }
 
 fn write(value: &impl serde::Serialize) -> Result<String, CoreError> {
-    serde_json::to_string(value).map_err(|e| CoreError::caused("a request cannot be written", e))
+    serde_json::to_string(value).map_err(|e| CoreError::caused("cannot serialize an approval request", e))
 }

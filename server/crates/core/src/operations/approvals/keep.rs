@@ -93,7 +93,7 @@ pub(super) async fn decide_in(
         Some(actor) => AuditDraft::by(actor, verb, &request.title),
         None => AuditDraft::by_console(verb, &request.title),
     };
-    let detail = format!("{}, of {}: {reason}", request.id, request.requested_by);
+    let detail = format!("{}, requested by {}: {reason}", request.id, request.requested_by);
     draft.detail(&detail).write(tx, at).await?;
     Ok(true)
 }

@@ -39,20 +39,20 @@ impl Operations {
     pub(super) async fn why_not_second(&self, actor: &Actor, row: &ApprovalRow) -> Result<Option<String>, CoreError> {
         let (name, request) = (&actor.name, &row.request);
         if actor.user == request.user {
-            return Ok(Some("You made this request; somebody else has to approve it".to_owned()));
+            return Ok(Some("You made this request; another user must approve it".to_owned()));
         }
         let Some(user) = self.store.user(&actor.user).await?.filter(|user| user.kind.logs_in()) else {
-            return Ok(Some(format!("{name} is a program, and this takes a second person")));
+            return Ok(Some(format!("{name} is a service account and cannot approve requests")));
         };
         if user.created_at > request.requested_at {
-            let why = format!("The account {name} is younger than this request, so it does not count for it");
+            let why = format!("Account {name} was created after this request and cannot approve it");
             return Ok(Some(why));
         }
         let asked = match &row.token {
             Some(token) => self.auth.person_of(token).await?,
             None => None,
         };
-        let own = "You made the token that this was asked with; somebody else has to approve it";
+        let own = "You created the API token that made this request; another user must approve it";
         Ok((asked.as_ref() == Some(&actor.user)).then(|| own.to_owned()))
     }
 
@@ -88,7 +88,7 @@ impl Operations {
         let scope = Scope::Cluster(request.cluster.clone());
         let may = |asker: &Standing| asker.actor.rights.allows(request.class.action(), &scope);
         Ok(match self.standing(who, &request.user, token).await? {
-            Ok(asker) if !may(&asker) => Err(format!("{who} may not do this in {} any more", request.cluster_name)),
+            Ok(asker) if !may(&asker) => Err(format!("{who} no longer has permission to do this in {}", request.cluster_name)),
             asker => asker,
         })
     }
@@ -101,17 +101,17 @@ impl Operations {
         token: Option<&TokenId>,
     ) -> Result<Result<Standing, String>, CoreError> {
         let Some(user) = self.store.user(user).await? else {
-            return Ok(Err(format!("The account of {who} is gone")));
+            return Ok(Err(format!("The account of {who} was deleted")));
         };
         if user.state != UserState::Active {
-            return Ok(Err(format!("{who} cannot log in any more")));
+            return Ok(Err(format!("{who} can no longer log in")));
         }
         let mut rights = self.auth.rights_of(&user).await?;
         if let Some(token) = token {
             let now = self.clock.now();
             let row = self.store.token(token).await?.filter(|row| Dead::of(row, &user, now).is_none());
             let Some(row) = row else {
-                return Ok(Err(format!("The token of {who} was revoked or ran out")));
+                return Ok(Err(format!("The API token of {who} was revoked or has expired")));
             };
             rights = Rights { token: Some(row.scope()), ..rights };
         }
@@ -137,13 +137,13 @@ impl Operations {
         self.end_by_console(request, ApprovalState::Void, why).await?;
         let title = format!("This request is void: {why}");
         Ok(Problem::new(ProblemKind::Conflict, title)
-            .with_detail("Plan anew and start it; that makes another request.")
+            .with_detail("Plan and start the operation again to create a new request.")
             .into())
     }
 }
 
 fn changed(of: &Standing) -> CoreError {
-    CoreError::conflict(format!("What {} may was changed just now; look at the request again", of.who))
+    CoreError::conflict(format!("The permissions of {} just changed; review the request again", of.who))
 }
 
 #[cfg(test)]

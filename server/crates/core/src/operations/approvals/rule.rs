@@ -19,7 +19,7 @@ use quorate_domain::{
 use quorate_store::{NewClusterEvent, Tx};
 
 /// Why requests are void once the rule is off.
-const OFF: &str = "the two-person rule was switched off";
+const OFF: &str = "the two-person rule was disabled";
 
 impl Operations {
     /// Switches the rule of the permit's cluster on; or, where it is on, asks somebody else to switch it off.
@@ -41,7 +41,7 @@ impl Operations {
             return Ok(TwoPersonRuleNow { on, request: None });
         }
         if on {
-            let title = format!("{}: switch the two-person rule off", record.name);
+            let title = format!("{}: disable the two-person rule", record.name);
             let wanted = Wanted {
                 cluster: id,
                 cluster_name: &record.name,
@@ -61,7 +61,7 @@ impl Operations {
         let draft = AuditDraft::by(actor, "two_person_rule.on", &record.name).detail(&reason);
         draft.write(&mut tx, now).await?;
         let told = self
-            .note_rule(&mut tx, id, &format!("{} switched the two-person rule on: {reason}", actor.label()))
+            .note_rule(&mut tx, id, &format!("{} enabled the two-person rule: {reason}", actor.label()))
             .await?;
         tx.commit().await?;
         self.tell_rule(id, told, &[]).await;
@@ -78,11 +78,11 @@ impl Operations {
         let reason = tidy_reason(reason).map_err(|why| Problem::field("reason", why))?;
         let mut tx = self.store.begin().await?;
         if !tx.notes_of(id).await?.two_persons {
-            return Err(CoreError::conflict(format!("{} has no two-person rule", record.name)));
+            return Err(CoreError::conflict(format!("The two-person rule is not enabled for {}", record.name)));
         }
         let draft = AuditDraft::by(&Actor::cli(), "two_person_rule.override", &record.name).detail(&reason);
         draft.write(&mut tx, self.clock.now()).await?;
-        let words = format!("The two-person rule was switched off at the console's own machine: {reason}");
+        let words = format!("The two-person rule was disabled from the command line on the console's machine: {reason}");
         let (told, void) = self.off_in(&mut tx, id, &words).await?;
         tx.commit().await?;
         self.tell_rule(id, told, &void).await;
@@ -100,7 +100,7 @@ impl Operations {
             .write(&mut tx, self.clock.now())
             .await?;
         let words = format!(
-            "{} and {} switched the two-person rule off: {}",
+            "{} and {} disabled the two-person rule: {}",
             request.requested_by,
             approver.label(),
             request.reason
@@ -135,7 +135,7 @@ impl Operations {
         self.publish(event);
         match self.store.notes_of(id).await {
             Ok(notes) => self.clusters.show_notes(id, notes),
-            Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "notes were not read"),
+            Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "cannot read the two-person rule status of a cluster"),
         }
         for request in decided {
             self.tell_approval(request).await;
@@ -151,9 +151,9 @@ impl Operations {
                 return Ok(());
             }
         }
-        let why = format!("Nobody else may run dangerous operations in {}, so nothing could be approved", record.name);
+        let why = format!("No other user can run dangerous operations in {}, so no request could be approved", record.name);
         Err(Problem::new(ProblemKind::Conflict, why)
-            .with_detail("Make somebody else an admin there first, who has logged in once.")
+            .with_detail("First give the admin role in this cluster to another user who has logged in at least once.")
             .into())
     }
 }
