@@ -110,7 +110,7 @@ impl Audit {
     pub(crate) async fn record_denial(&self, actor: &Actor, action: &str, object: &str, why: &str) {
         let draft = AuditDraft::by(actor, action, object).outcome(AuditOutcome::Denied).detail(why);
         if let Err(error) = self.record(draft).await {
-            tracing::error!(error = %error, "a denial could not be written to the audit trail");
+            tracing::error!(error = %error, "cannot write a denial to the audit log");
         }
     }
 
@@ -176,7 +176,7 @@ impl Audit {
             verdict.head.clear();
         }
         if !verdict.is_whole() {
-            tracing::error!(verdict = verdict.text, "the audit trail is not whole");
+            tracing::error!(verdict = verdict.text, "audit log integrity check failed");
         }
         Ok(verdict)
     }
@@ -189,7 +189,7 @@ fn redact(actor: &Actor) -> Option<AuditVeil> {
     (ruled || hidden).then(|| AuditVeil {
         own: hidden.then(|| actor.name.clone()),
         actions: if ruled { actions_that_name_keys() } else { Vec::new() },
-        detail: "About keys: your rules narrow which ones you see".to_owned(),
+        detail: "Redacted: your key rules restrict which keys you can see".to_owned(),
     })
 }
 

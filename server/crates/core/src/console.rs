@@ -84,7 +84,7 @@ impl Console {
     pub async fn bring_up(&self) -> Result<(), CoreError> {
         let key = self.hosts.own_ssh_key().await?;
         let pool = HostPool::new(&self.runtime_dir(), &key).await;
-        self.hosts.set_pool(pool.map_err(|e| CoreError::caused("the SSH part could not start", e))?)?;
+        self.hosts.set_pool(pool.map_err(|e| CoreError::caused("cannot start the SSH connection pool", e))?)?;
         let clusters = Arc::new(self.clusters.clone());
         self.set_live(Live::new(&self.config.version, self.clock.clone(), clusters.clone(), clusters))?;
         self.operations.start_engine()?;
@@ -94,7 +94,7 @@ impl Console {
         if let Some(after) = &restored {
             tracing::warn!(
                 operations = after.operations.len(),
-                "this database is a copy that was put here; what it says was under way rests"
+                "the database was restored from a console backup; its unfinished operations are paused"
             );
         }
         self.backups.sweep_throwaways().await;
@@ -110,7 +110,7 @@ impl Console {
         self.operations.show_unfinished().await?;
         let resumed = self.operations.engine()?.recover().await?;
         if resumed > 0 {
-            tracing::info!(resumed, "unfinished operations were taken up again");
+            tracing::info!(resumed, "resumed unfinished operations");
         }
         Ok(())
     }

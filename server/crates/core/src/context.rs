@@ -54,7 +54,7 @@ impl Context {
 
 /// A part that exists only after `Console::bring_up`.
 pub(crate) fn started<T>(part: &OnceLock<T>) -> Result<&T, CoreError> {
-    part.get().ok_or_else(|| CoreError::internal("this needs a running console"))
+    part.get().ok_or_else(|| CoreError::internal("the console is not running"))
 }
 
 /// Stores such a part.

@@ -12,7 +12,7 @@ pub enum CoreError {
     #[error("{0}")]
     Problem(Problem),
     /// The console's own storage.
-    #[error("the console's storage failed")]
+    #[error("console database error")]
     Store(#[source] StoreError),
     /// A fault of the console itself.
     #[error("{context}")]
@@ -36,9 +36,9 @@ impl CoreError {
         Self::Internal { context: context.into(), source: Some(Box::new(source)) }
     }
 
-    /// A `NotFound` problem: "There is no host h-…".
+    /// A `NotFound` problem: "Host h-… not found".
     pub fn not_found(what: &str, id: impl std::fmt::Display) -> Self {
-        Problem::new(ProblemKind::NotFound, format!("There is no {what} {id}")).into()
+        Problem::new(ProblemKind::NotFound, format!("{} {id} not found", sentence(what))).into()
     }
 
     /// A `Conflict` problem.
@@ -66,7 +66,7 @@ impl From<CoreError> for Problem {
             CoreError::Problem(problem) => problem,
             CoreError::Store(error) => store_problem(error),
             error @ CoreError::Internal { .. } => {
-                tracing::error!(error = chain(&error), "a request failed");
+                tracing::error!(error = chain(&error), "request failed");
                 internal()
             }
         }
@@ -74,14 +74,14 @@ impl From<CoreError> for Problem {
 }
 
 fn internal() -> Problem {
-    Problem::new(ProblemKind::Internal, "The console could not do this").with_detail("Its log says why.")
+    Problem::new(ProblemKind::Internal, "Internal error").with_detail("See the console's log for details.")
 }
 
 fn store_problem(error: StoreError) -> Problem {
     let said = error.to_string();
     match error {
         StoreError::Busy | StoreError::ReadOnly | StoreError::DiskFull => {
-            tracing::error!(error = said, "the storage refused a change");
+            tracing::error!(error = said, "the database rejected a write");
             Problem::new(ProblemKind::Unavailable, sentence(&said))
         }
         StoreError::Conflict { field: "", .. } | StoreError::Claimed { .. } | StoreError::IllegalOrder { .. } => {
@@ -94,7 +94,7 @@ fn store_problem(error: StoreError) -> Problem {
         }
         StoreError::NotFound { .. } => Problem::new(ProblemKind::NotFound, sentence(&said)),
         error => {
-            tracing::error!(error = chain(&error), "the storage failed");
+            tracing::error!(error = chain(&error), "database error");
             internal()
         }
     }

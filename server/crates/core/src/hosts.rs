@@ -153,10 +153,10 @@ impl Hosts {
         let row = self.host_summary(id).await?;
         let moved = target.address != row.address || target.port != row.port;
         if let Some(by) = &row.operation {
-            return Err(CoreError::conflict(format!("Operation {by} works on this host; edit it when that has ended")));
+            return Err(CoreError::conflict(format!("Operation {by} is using this host; edit the host after the operation ends")));
         }
         if moved && row.cluster.is_some() {
-            let title = format!("{} carries a member of a cluster, which is known by its address", row.name);
+            let title = format!("Cannot change the address of {}: it hosts a cluster member, which is identified by that address", row.name);
             return Err(CoreError::conflict(title));
         }
         if moved {
@@ -171,7 +171,7 @@ impl Hosts {
         let mut tx = self.store.begin().await?;
         let known = tx.hosts().await?;
         if let Some(used) = jump::behind(&known, id).into_iter().find(|host| host.operation.is_some()) {
-            let title = format!("An operation works on {}, which is reached through this host", used.name);
+            let title = format!("An operation is using {}, which is reached through this host", used.name);
             return Err(CoreError::conflict(title));
         }
         let then = HostSummary {
@@ -249,8 +249,8 @@ impl Hosts {
         let sealed = password.map(|p| (SecretId::from_random(self.random()), p));
         tx.set_host_password(id, sealed, now).await?;
         let (detail, text) = match password {
-            Some(_) => ("set", "A sudo password is kept for it"),
-            None => ("dropped", "Its sudo password was dropped"),
+            Some(_) => ("set", "Sudo password stored"),
+            None => ("removed", "Sudo password removed"),
         };
         let event = NewHostEvent { at: now, kind: HostEventKind::Password, actor: &permit.actor().label(), text };
         tx.insert_host_event(id, event).await?;
@@ -265,10 +265,10 @@ impl Hosts {
     pub async fn forget_host(&self, permit: &Permit<act::ManageHosts>, id: &HostId) -> Result<(), CoreError> {
         let host = self.host_summary(id).await?;
         if let Some(by) = &host.operation {
-            return Err(CoreError::conflict(format!("Operation {by} works on {}; wait until it has ended", host.name)));
+            return Err(CoreError::conflict(format!("Operation {by} is using {}; wait until it ends", host.name)));
         }
         if host.cluster.is_some() {
-            let title = format!("{} carries a member of a cluster; forget or shrink the cluster first", host.name);
+            let title = format!("{} hosts a cluster member; first remove the member, or remove the cluster from the console", host.name);
             return Err(CoreError::conflict(title));
         }
         self.no_drill_needs(id, &host.name).await?;
@@ -302,7 +302,7 @@ fn way_in_words(hosts: &[HostSummary], host: &HostSummary) -> String {
 fn check_password(password: Option<&SecretString>) -> Result<(), CoreError> {
     match password {
         Some(password) if password.expose_secret().is_empty() => {
-            Err(Problem::field("sudo_password", "An empty password cannot be kept").into())
+            Err(Problem::field("sudo_password", "The password must not be empty").into())
         }
         _ => Ok(()),
     }

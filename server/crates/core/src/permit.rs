@@ -107,7 +107,7 @@ impl<A: Act> Permit<A> {
     pub fn cluster(&self) -> Result<&ClusterId, CoreError> {
         match &self.scope {
             Scope::Cluster(cluster) | Scope::Keys(cluster, _) => Ok(cluster),
-            Scope::Global => Err(CoreError::internal("a permit for a cluster was asked for the whole console")),
+            Scope::Global => Err(CoreError::internal("expected a permit for a cluster, but its scope is global")),
         }
     }
 
@@ -202,12 +202,12 @@ pub(crate) fn hidden(actor: &Actor, action: Action, scope: &Scope) -> Option<Cor
 /// there, whom no rules for keys narrow.
 fn opened_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     if !matches!(action, Action::ViewKeys | Action::ReadValues) {
-        return Some("A snapshot that is open can only be read".to_owned());
+        return Some("An opened snapshot is read-only".to_owned());
     }
     let needed = Action::ReadSnapshots;
     (!actor.rights.allows(needed, scope)).then(|| {
         let role = actor.rights.role_for(scope).unwrap_or(Role::Viewer);
-        format!("The role {role} does not allow to look into snapshots; it takes {}", needed.least_role())
+        format!("The role {role} does not allow browsing snapshots; {} is required", needed.least_role())
     })
 }
 
@@ -219,9 +219,9 @@ fn refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
         let told = limits_refusal(actor, action, scope).or_else(|| rules_refusal(actor, action, scope));
         return Some(told.unwrap_or_else(|| match (scope, rights.role_for(scope)) {
             (Scope::Cluster(cluster) | Scope::Keys(cluster, _), Some(role)) if role != rights.console_role() => {
-                format!("The role {role} in {cluster} does not allow this; it takes {least}")
+                format!("The role {role} in {cluster} does not allow this action; {least} is required")
             }
-            _ => format!("The role {} does not allow this; it takes {least}", rights.console_role()),
+            _ => format!("The role {} does not allow this action; {least} is required", rights.console_role()),
         }));
     }
     match action {
@@ -237,17 +237,18 @@ fn limits_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String
         Scope::Global => token.limited() && allows(token.role.min(actor.rights.role), action),
         Scope::Cluster(cluster) | Scope::Keys(cluster, _) => actor.rights.is_for_others(cluster),
     };
-    let what = if *scope == Scope::Global { "this is about the whole console" } else { "this is not one of them" };
-    outside.then(|| format!("The token {name} is for some clusters only, and {what}"))
+    let what = if *scope == Scope::Global { "this action applies to the entire console" } else { "this cluster is not one of them" };
+    outside.then(|| format!("The token {name} is limited to specific clusters, and {what}"))
 }
 
 pub(crate) fn account_refusal(actor: &Actor) -> Option<String> {
     match &actor.via {
         Via::Token { cli: false, name, .. } => Some(format!(
-            "The token {name} may not manage users or tokens; use the browser, or a token made by `quorate token create`"
+            "The token {name} cannot manage users or tokens; use the browser, or a token created with `quorate \
+             token create`"
         )),
         Via::Token { name, .. } if actor.rights.token.as_ref().is_some_and(TokenScope::limited) => {
-            Some(format!("The token {name} is for some clusters only, and may not manage users or tokens"))
+            Some(format!("The token {name} is limited to specific clusters and cannot manage users or tokens"))
         }
         _ => None,
     }
@@ -263,7 +264,7 @@ fn rules_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String>
         Action::ReadValues => "read values",
         Action::WriteKeys => "write keys",
         Action::DeleteKeys => "delete keys",
-        _ => "see keys",
+        _ => "list keys",
     };
     let prefixes = actor.rights.prefixes(action, cluster).unwrap_or_default();
     let mut named: Vec<String> = prefixes.iter().take(PREFIXES_NAMED).map(Key::to_string).collect();
@@ -272,9 +273,9 @@ fn rules_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String>
         more => named.push(format!("{more} more prefixes")),
     }
     Some(match named.as_slice() {
-        [] => format!("The rules of {} do not let them {doing} in this cluster", actor.name),
+        [] => format!("Key rules do not allow {} to {doing} in this cluster", actor.name),
         named => {
-            format!("In this cluster the rules of {} let them {doing} below {} only", actor.name, named.join(", "))
+            format!("In this cluster, key rules allow {} to {doing} only under {}", actor.name, named.join(", "))
         }
     })
 }

@@ -72,7 +72,7 @@ impl Session for KeyAgent {
         let wanted = request.credential.key_data();
         match self.0.all().into_iter().find(|key| key.0.public_key().key_data() == wanted) {
             Some(key) => signature_of(&*key.0, &request.data),
-            None => Err(AgentError::IO(io::Error::other("not a key of this agent"))),
+            None => Err(AgentError::IO(io::Error::other("key not found in this agent"))),
         }
     }
 
@@ -130,7 +130,7 @@ impl Agent {
         fs::set_permissions(socket, fs::Permissions::from_mode(0o600)).map_err(what())?;
         Ok(Self(tokio::spawn(async move {
             if let Err(error) = listen(Lasting(listener), Each(session)).await {
-                tracing::error!(%error, "the ssh agent ended");
+                tracing::error!(%error, "the SSH agent stopped");
             }
         })))
     }

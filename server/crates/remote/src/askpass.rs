@@ -31,7 +31,7 @@ impl Askpass {
     /// # Errors
     /// `Local`; `Invalid` for a directory with a path that shells read.
     pub async fn offer(directory: &Path, secret: &SecretString) -> Result<Self, RemoteError> {
-        let local = || RemoteError::local("cannot hand a password to ssh");
+        let local = || RemoteError::local("cannot pass the password to ssh");
         let (word, program) = (directory.join("word"), directory.join("askpass"));
         let at = ssh_config::path(directory)?;
         let script = format!("#!/bin/sh\nmkdir {at}/asked 2>/dev/null || exit 1\nexec head -n 1 {at}/word\n");

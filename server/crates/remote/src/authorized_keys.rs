@@ -96,7 +96,7 @@ alone
 for key in "$@"; do
   grep -qF -- "$key" "$file" || continue
   if [ ! -w "$file" ]; then
-    echo "this login may not write $file" >&2
+    echo "cannot write $file: permission denied" >&2
     exit 1
   fi
   new=$(mktemp -- "$file.XXXXXX")

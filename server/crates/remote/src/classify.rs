@@ -44,17 +44,17 @@ pub(crate) fn connect_failure(target: &Target, log: &str, waited: Duration) -> R
 fn certificate_in_words(target: &Target, said: &str) -> String {
     match said {
         said if said.ends_with("expired") => {
-            "its host certificate has expired; let the authority sign its host key again, and reload sshd there".into()
+            "the host certificate has expired; sign the host key again and reload sshd on the host".into()
         }
         said if said.ends_with("not yet valid") => {
-            "its host certificate is not valid yet; compare the clocks of the console and of whoever signed it".into()
+            "the host certificate is not valid yet; check the clocks of the console and the certificate authority".into()
         }
         said if said.ends_with("not a listed principal") => format!(
-            "its host certificate is not for {}; let the authority sign its host key for that name too, or register the \
-             host by a name that the certificate has",
+            "the host certificate is not valid for {}; add that name as a principal, or register the host \
+             under a name in the certificate",
             target.address
         ),
-        said => format!("its host certificate is refused ({said}); let the authority sign its host key again"),
+        said => format!("the host certificate was rejected ({said}); sign the host key again"),
     }
 }
 
@@ -78,8 +78,8 @@ pub(crate) fn beyond(target: &Target, reasons: &[String], waited: Duration) -> O
 /// names in its last word.
 pub(crate) fn password_failure(log: &str, failed: RemoteError) -> RemoteError {
     if log.contains("ssh_askpass: exec") {
-        let source = std::io::Error::other("programs in the console's runtime directory cannot be run");
-        return RemoteError::local("cannot hand a password to ssh")(source);
+        let source = std::io::Error::other("cannot execute programs in the console's runtime directory");
+        return RemoteError::local("cannot pass the password to ssh")(source);
     }
     let RemoteError::AuthRefused { host, user, .. } = failed else { return failed };
     let methods = log.lines().rev().find_map(|line| line.split_once("Permission denied (")).map(|(_, methods)| methods);
@@ -150,7 +150,7 @@ pub(crate) fn shell_failure(target: &Target, status: i32, stdout: &str, stderr: 
         }
         status => {
             let said = lines().chain(stderr.lines().map(str::trim)).find(|line| !line.is_empty());
-            let said = said.map_or_else(|| format!("it ends with status {status}"), |said| tail(said, 120));
+            let said = said.map_or_else(|| format!("exit status {status}"), |said| tail(said, 120));
             Some(RemoteError::NoShell { host, user, said })
         }
     }
@@ -230,13 +230,13 @@ mod tests {
         for (said, words) in [
             ("Certificate invalid: expired", "has expired"),
             ("Certificate invalid: not yet valid", "clocks"),
-            ("Certificate invalid: name is not a listed principal", "is not for 10.0.0.1;"),
-            ("Certificate invalid: not a host certificate", "refused (Certificate invalid: not a host certificate)"),
+            ("Certificate invalid: name is not a listed principal", "is not valid for 10.0.0.1;"),
+            ("Certificate invalid: not a host certificate", "rejected (Certificate invalid: not a host certificate)"),
         ] {
             let error = connect(&format!("{said}\r\n{after}"));
             assert!(matches!(&error, RemoteError::Certificate { .. }) && !error.key_changed(), "{error}");
             assert!(
-                error.to_string().starts_with("db1: its host certificate") && error.to_string().contains(words),
+                error.to_string().starts_with("db1: the host certificate") && error.to_string().contains(words),
                 "{error}"
             );
         }
@@ -261,7 +261,7 @@ mod tests {
         let silent = said(&["connect failed: Connection timed out"]);
         assert!(matches!(silent, Some(RemoteError::ConnectTimeout { .. })));
         let closed = said(&["administratively prohibited: open failed"]).expect("closed");
-        assert!(closed.to_string().contains("bastion: no tunnel to 10.0.0.1:22: administratively"), "{closed}");
+        assert!(closed.to_string().contains("bastion: cannot open a tunnel to 10.0.0.1:22: administratively"), "{closed}");
         let unsure = said(&["connect failed: No route to host", "connect failed: Connection refused"]);
         assert!(matches!(unsure, Some(RemoteError::NotSsh { detail, .. }) if detail.contains("; or: ")));
         assert!(said(&[]).is_none());
@@ -327,9 +327,9 @@ mod tests {
         let talks = asked(0, "\nWelcome to db1!\n1764417368123456789\n").expect("told");
         assert!(matches!(&talks, RemoteError::ShellTalks { said, .. } if said == "Welcome to db1!"), "{talks}");
         let none = asked(1, "This account is currently not available.\n").expect("told");
-        assert!(none.to_string().contains("runs no commands (This account is currently not available.)"), "{none}");
+        assert!(none.to_string().contains("cannot run commands (This account is currently not available.)"), "{none}");
         let silent = asked(1, "").expect("told");
-        assert!(matches!(silent, RemoteError::NoShell { said, .. } if said == "it ends with status 1"));
+        assert!(matches!(silent, RemoteError::NoShell { said, .. } if said == "exit status 1"));
         assert!(asked(127, "").is_none());
     }
 

@@ -43,7 +43,7 @@ impl Places {
     /// A new directory below `control` for the files of one call; it goes with the value.
     pub fn directory(&self, prefix: &str) -> Result<TempDir, RemoteError> {
         let made = tempfile::Builder::new().prefix(prefix).tempdir_in(&self.control);
-        made.map_err(RemoteError::local("cannot make a directory for ssh"))
+        made.map_err(RemoteError::local("cannot create a directory for ssh"))
     }
 
     /// The agent that `target` is entered with, and the file that says which of its keys; none for all of them. The file is written
@@ -198,8 +198,8 @@ pub(crate) fn failure(target: &Target, log: &str, through: Option<(&Shared, u64)
         (Some((jump, _)), RemoteError::NotSsh { .. } | RemoteError::ConnectTimeout { .. }, Some(via))
             if !jump.0.usable() =>
         {
-            let (host, what) = (via.name.clone(), format!("passing on to {}", target.name));
-            let broken = RemoteError::Broken { host, what, detail: "its ssh ended".into() };
+            let (host, what) = (via.name.clone(), format!("forwarding to {}", target.name));
+            let broken = RemoteError::Broken { host, what, detail: "the ssh process exited".into() };
             broken.on_the_way(&target.name, &via.name)
         }
         (Some((jump, begun)), RemoteError::NotSsh { .. }, _) => {

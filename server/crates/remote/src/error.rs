@@ -9,7 +9,7 @@ use std::{io, sync::Arc, time::Duration};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RemoteError {
     /// The network has no way to the address.
-    #[error("{host}: no route to {address}; check the address, the network between, and that the host is on")]
+    #[error("{host}: no route to {address}; check the address, the network, and that the host is powered on")]
     NoRoute {
         /// Host.
         host: String,
@@ -17,7 +17,7 @@ pub enum RemoteError {
         address: String,
     },
     /// The name does not resolve.
-    #[error("{host}: the name {address} does not resolve on {on}; check it, or use an IP address")]
+    #[error("{host}: the name {address} does not resolve on {on}; check the name, or use an IP address")]
     UnknownName {
         /// Host.
         host: String,
@@ -27,7 +27,7 @@ pub enum RemoteError {
         on: String,
     },
     /// Nothing listens on the SSH port.
-    #[error("{host}: {address} refused the connection; check the port and that sshd runs there")]
+    #[error("{host}: {address} refused the connection; check the port and that sshd is running")]
     ConnectionRefused {
         /// Host.
         host: String,
@@ -35,7 +35,8 @@ pub enum RemoteError {
         address: String,
     },
     /// No answer while connecting.
-    #[error("{host}: no answer from {address} within {} s; it is off, hung, or a firewall drops the packets", seconds(.after))]
+    #[error("{host}: the connection to {address} timed out after {} s; the host is down or hung, or a firewall drops \
+     the packets", seconds(.after))]
     ConnectTimeout {
         /// Host.
         host: String,
@@ -45,7 +46,7 @@ pub enum RemoteError {
         after: Duration,
     },
     /// Something answers that is not SSH, or sshd gave up before a key was shown.
-    #[error("{host}: {address} does not answer as an SSH server ({detail})")]
+    #[error("{host}: no SSH response from {address} ({detail})")]
     NotSsh {
         /// Host.
         host: String,
@@ -55,7 +56,7 @@ pub enum RemoteError {
         detail: String,
     },
     /// The host that it is reached through cannot be passed.
-    #[error("{host}: it is reached through {jump}, and that did not work. {why}")]
+    #[error("{host}: cannot connect through the jump host {jump}. {why}")]
     Jump {
         /// Host.
         host: String,
@@ -65,7 +66,7 @@ pub enum RemoteError {
         why: Box<RemoteError>,
     },
     /// The key is not accepted for this login.
-    #[error("{host}: the login {user} does not accept {with}; add it to that login's authorized_keys")]
+    #[error("{host}: permission denied for {user} with {with}; add the key to that user's authorized_keys")]
     AuthRefused {
         /// Host.
         host: String,
@@ -75,7 +76,7 @@ pub enum RemoteError {
         with: String,
     },
     /// The agent that holds the keys does not answer.
-    #[error("{host}: {why}; start it on the console's machine, or enter this host with another key")]
+    #[error("{host}: {why}; start the agent on the console's machine, or choose another SSH key for this host")]
     NoAgent {
         /// Host.
         host: String,
@@ -91,7 +92,7 @@ pub enum RemoteError {
         user: String,
     },
     /// sshd does not take passwords for this login.
-    #[error("{host}: its sshd takes no password from {user} (only {methods}); put the key there by another way")]
+    #[error("{host}: sshd does not allow password authentication for {user} (only {methods}); install the key manually")]
     PasswordNotTaken {
         /// Host.
         host: String,
@@ -102,7 +103,8 @@ pub enum RemoteError {
     },
     /// The host shows another key than the pinned one.
     #[error(
-        "{host}: its host key is not the trusted one. Nothing was sent to it. It was reinstalled, or somebody stands between: compare the fingerprint on the host, then trust the new key"
+        "{host}: the host key does not match the trusted key. Nothing was sent. The host was reinstalled, or \
+         the connection is intercepted: verify the fingerprint on the host, then trust the new key"
     )]
     HostKeyChanged {
         /// Host.
@@ -119,13 +121,14 @@ pub enum RemoteError {
         why: String,
     },
     /// No key of this host is pinned.
-    #[error("{host}: its host key is not trusted yet; compare the fingerprint with the one on the host and trust it")]
+    #[error("{host}: the host key is not trusted yet; verify the fingerprint on the host, then trust the key")]
     HostKeyUnknown {
         /// Host.
         host: String,
     },
     /// sudo does not let the login become root.
-    #[error("{host}: sudo does not let {user} become root ({detail}); allow it all commands, or use the login root")]
+    #[error("{host}: sudo does not allow {user} to become root ({detail}); allow all commands for this user, or log in \
+     as root")]
     SudoRefused {
         /// Host.
         host: String,
@@ -135,7 +138,7 @@ pub enum RemoteError {
         detail: String,
     },
     /// The kept sudo password is wrong.
-    #[error("{host}: sudo did not accept the kept password of {user}; set the right one on the host's page")]
+    #[error("{host}: sudo rejected the stored password of {user}; set the correct password on the host's page")]
     SudoPasswordWrong {
         /// Host.
         host: String,
@@ -143,7 +146,7 @@ pub enum RemoteError {
         user: String,
     },
     /// sudo asks for a password and none is kept.
-    #[error("{host}: sudo asks {user} for a password; keep it on the host's page, or allow sudo without a password")]
+    #[error("{host}: sudo requires a password for {user}; set it on the host's page, or allow sudo without a password")]
     SudoPasswordMissing {
         /// Host.
         host: String,
@@ -152,7 +155,8 @@ pub enum RemoteError {
     },
     /// sudo runs from terminals only.
     #[error(
-        "{host}: sudo runs nothing for {user} without a terminal (requiretty); write the line “Defaults:{user} !requiretty” into a file below /etc/sudoers.d there"
+        "{host}: sudo requires a terminal for {user} (requiretty); add the line “Defaults:{user} !requiretty” \
+         to a file in /etc/sudoers.d on the host"
     )]
     SudoWantsTerminal {
         /// Host.
@@ -162,7 +166,8 @@ pub enum RemoteError {
     },
     /// The login's shell runs nothing.
     #[error(
-        "{host}: the login {user} runs no commands ({said}); give it a shell there (usermod -s /bin/sh {user}) or use another login. It can be the way to other hosts as it is"
+        "{host}: the user {user} cannot run commands ({said}); set a login shell (usermod -s /bin/sh {user}) \
+         or use another user. The host can still be used as a jump host"
     )]
     NoShell {
         /// Host.
@@ -174,7 +179,8 @@ pub enum RemoteError {
     },
     /// The login's shell prints something of its own before what a command prints.
     #[error(
-        "{host}: the shell of {user} prints “{said}” before each command's own output; let its start-up files (.bashrc, .cshrc) print to terminals only, after a test like [ -t 1 ]"
+        "{host}: the shell of {user} prints “{said}” before the output of each command; change its startup \
+         files (.bashrc, .cshrc) to print only to a terminal, with a test such as [ -t 1 ]"
     )]
     ShellTalks {
         /// Host.
@@ -185,7 +191,7 @@ pub enum RemoteError {
         said: String,
     },
     /// The call took longer than it may; the remote process is ended by its own limit.
-    #[error("{host}: “{what}” took longer than {} s and was given up", seconds(.after))]
+    #[error("{host}: “{what}” timed out after {} s", seconds(.after))]
     Deadline {
         /// Host.
         host: String,
@@ -195,7 +201,7 @@ pub enum RemoteError {
         after: Duration,
     },
     /// The connection broke; whether the command ran is not known.
-    #[error("{host}: the connection broke during “{what}” ({detail})")]
+    #[error("{host}: connection lost during “{what}” ({detail})")]
     Broken {
         /// Host.
         host: String,
@@ -205,7 +211,7 @@ pub enum RemoteError {
         detail: String,
     },
     /// No space is left where something was written.
-    #[error("{host}: no space left on the disk for {path}; free some and try again")]
+    #[error("{host}: no space left on the disk for {path}; free some space and try again")]
     DiskFull {
         /// Host.
         host: String,
@@ -213,7 +219,7 @@ pub enum RemoteError {
         path: String,
     },
     /// A command that had to succeed did not.
-    #[error("{host}: {argv0} ended with status {status}{}{}", colon(.stderr), .stderr)]
+    #[error("{host}: {argv0} exited with status {status}{}{}", colon(.stderr), .stderr)]
     CommandFailed {
         /// Host.
         host: String,
@@ -235,7 +241,7 @@ pub enum RemoteError {
         detail: String,
     },
     /// A port forward could not be set up.
-    #[error("{host}: no tunnel to {to}: {detail}; check AllowTcpForwarding in the host's sshd_config")]
+    #[error("{host}: cannot open a tunnel to {to}: {detail}; check AllowTcpForwarding in the host's sshd_config")]
     Forward {
         /// Host.
         host: String,
@@ -246,7 +252,8 @@ pub enum RemoteError {
     },
     /// A job's unit is gone and it left no result: whether it finished must be looked up.
     #[error(
-        "{host}: the job {unit} vanished without a result (a reboot or a kill); look at what it has done before starting it again"
+        "{host}: the job {unit} ended without a result (the host rebooted or the job was killed); check its \
+         effects before you start it again"
     )]
     JobLost {
         /// Host.
@@ -255,7 +262,7 @@ pub enum RemoteError {
         unit: String,
     },
     /// A job that still runs was to be cleared.
-    #[error("{host}: the job {unit} still runs")]
+    #[error("{host}: the job {unit} is still running")]
     JobRuns {
         /// Host.
         host: String,
@@ -263,7 +270,7 @@ pub enum RemoteError {
         unit: String,
     },
     /// The host answered something that this version does not understand.
-    #[error("{host}: the answer of {what} is not understood: {detail}")]
+    #[error("{host}: cannot parse the output of {what}: {detail}")]
     Garbled {
         /// Host.
         host: String,
@@ -288,7 +295,7 @@ pub enum RemoteError {
         source: Arc<io::Error>,
     },
     /// A key could not be read or made.
-    #[error("this is not a usable SSH key: {detail}")]
+    #[error("cannot use this SSH key: {detail}")]
     Key {
         /// Why.
         detail: String,
@@ -302,7 +309,7 @@ pub enum RemoteError {
         detail: String,
     },
     /// The archive is not the one it should be.
-    #[error("{url}: the archive's SHA-256 is {found}, it should be {expected}; nothing was installed. {advice}")]
+    #[error("{url}: SHA-256 checksum mismatch: found {found}, expected {expected}; nothing was installed. {advice}")]
     Checksum {
         /// What was downloaded.
         url: String,
@@ -396,10 +403,10 @@ mod tests {
     fn texts_read_as_sentences() {
         let error =
             RemoteError::Deadline { host: "lab1".into(), what: "sleep".into(), after: Duration::from_millis(1500) };
-        assert_eq!(error.to_string(), "lab1: “sleep” took longer than 1.5 s and was given up");
+        assert_eq!(error.to_string(), "lab1: “sleep” timed out after 1.5 s");
         let error =
             RemoteError::CommandFailed { host: "lab1".into(), argv0: "false".into(), status: 1, stderr: String::new() };
-        assert_eq!(error.to_string(), "lab1: false ended with status 1");
+        assert_eq!(error.to_string(), "lab1: false exited with status 1");
         assert!(!error.unreachable());
     }
 
@@ -410,8 +417,9 @@ mod tests {
         let error = refused.on_the_way("inner", "bastion").on_the_way("db1", "inner");
         assert_eq!(
             error.to_string(),
-            "db1: it is reached through inner, and that did not work. inner: it is reached through bastion, and that did \
-             not work. bastion: the login ops does not accept the console's key; add it to that login's authorized_keys"
+            "db1: cannot connect through the jump host inner. inner: cannot connect through the jump host \
+             bastion. bastion: permission denied for ops with the console's key; add the key to that user's \
+             authorized_keys"
         );
         assert!(error.unreachable() && !error.transient() && !error.key_changed());
         let changed = RemoteError::HostKeyChanged { host: "bastion".into(), offered: vec![] };

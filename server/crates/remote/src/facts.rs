@@ -26,7 +26,7 @@ pub async fn gather(host: &Host, data_dir: &str, ports: &[u16], now: Timestamp) 
     if let Some(why) = classify::shell_failure(host.target(), clock.status, &clock.text(), &clock.error_text()) {
         return Err(why);
     }
-    let clock = host.expect_success(clock, "date", "what it writes")?;
+    let clock = host.expect_success(clock, "date", "the command's output")?;
     // The host read its clock somewhere between question and answer: half the round trip is the best guess.
     let half = asked.elapsed() / 2;
     let moment = Moment {

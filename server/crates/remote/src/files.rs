@@ -61,7 +61,7 @@ umask 077
 trap 'rm -f -- "$5.quorate-new"' EXIT
 trap 'exit 143' HUP INT TERM
 install -o "$2" -g "$3" -m "$4" -T -- "$1" "$5.quorate-new"
-[ "$(stat -c %s -- "$5.quorate-new")" = "$6" ] || { echo "cut off on the way" >&2; exit 1; }
+[ "$(stat -c %s -- "$5.quorate-new")" = "$6" ] || { echo "the transfer was truncated" >&2; exit 1; }
 sync -- "$5.quorate-new"
 mv -T -- "$5.quorate-new" "$5"
 if command -v restorecon >/dev/null 2>&1; then restorecon -- "$5"; fi
@@ -276,7 +276,7 @@ impl Host {
         if let Some(directory) = file.strip_suffix("/data").filter(|d| d.starts_with(STAGING))
             && let Err(error) = self.run_plain(&["rm", "-rf", "--", directory], Duration::from_secs(5)).await
         {
-            tracing::debug!(host = self.name(), %error, "a staging directory stays behind");
+            tracing::debug!(host = self.name(), %error, "cannot remove a staging directory");
         }
     }
 }

@@ -215,7 +215,7 @@ impl Host {
     pub async fn run_ok(&self, command: Command) -> Result<Output, RemoteError> {
         let argv0 = command.name();
         let output = self.run(command).await?;
-        self.expect_success(output, &argv0, "what it writes")
+        self.expect_success(output, &argv0, "the command's output")
     }
 
     /// Runs `command` and hands its stdout out as it arrives; the output's `stdout` stays empty.
@@ -237,7 +237,7 @@ impl Host {
     async fn execute(&self, command: Command, sink: Option<Sink<'_>>) -> Result<Output, RemoteError> {
         if command.argv.is_empty() || command.argv.iter().any(|arg| arg.contains('\0')) {
             return Err(RemoteError::Invalid {
-                what: "a command has a program, and no argument with a NUL byte".into(),
+                what: "a command must name a program and must not contain NUL bytes".into(),
             });
         }
         let started = Instant::now();

@@ -37,10 +37,10 @@ const AGENT_DEADLINE: Duration = Duration::from_secs(3);
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// It is protected, and no passphrase was given.
-    #[error("This key is protected by a passphrase; give it")]
+    #[error("This key is protected by a passphrase; enter the passphrase")]
     PassphraseMissing,
     /// Another passphrase protects it.
-    #[error("This passphrase does not open the key")]
+    #[error("Incorrect passphrase for this key")]
     PassphraseWrong,
     /// It is no private key that ssh reads.
     #[error("{detail}")]
@@ -86,7 +86,7 @@ impl HostPool {
         comment: &str,
     ) -> Result<ConsoleKey, ImportError> {
         if !text.expose_secret().contains("PRIVATE KEY-----") {
-            let detail = "This is no private key: paste the whole file, from its BEGIN line to its END line".into();
+            let detail = "This is not a private key: paste the entire file, from the BEGIN line to the END line".into();
             return Err(ImportError::Unreadable { detail });
         }
         if passphrase.is_some_and(|passphrase| !is_line(passphrase)) {
@@ -137,7 +137,7 @@ async fn feed(mut program: process::Command, text: &SecretString) -> Result<Stri
     };
     match timeout(DEADLINE, work).await {
         Ok(output) => Ok(String::from_utf8_lossy(&output.map_err(local())?.stderr).into_owned()),
-        Err(_) => Err(local()(io::Error::other("it did not end"))),
+        Err(_) => Err(local()(io::Error::other("timed out"))),
     }
 }
 
@@ -150,8 +150,8 @@ pub async fn agent_offers(socket: &Path) -> Result<Vec<PublicHalf>, String> {
         let stream = UnixStream::connect(socket).await.map_err(|error| error.to_string())?;
         Client::new(stream).request_identities().await.map_err(|error| error.to_string())
     };
-    let identities = timeout(AGENT_DEADLINE, asked).await.map_err(|_| "no answer".to_owned()).and_then(|asked| asked);
-    let identities = identities.map_err(|why| format!("no agent answers at {} ({why})", socket.display()))?;
+    let identities = timeout(AGENT_DEADLINE, asked).await.map_err(|_| "timed out".to_owned()).and_then(|asked| asked);
+    let identities = identities.map_err(|why| format!("cannot reach the SSH agent at {} ({why})", socket.display()))?;
     let half = |identity: Identity| {
         let key = PublicKey::new(identity.credential.key_data().clone(), identity.comment);
         Some(PublicHalf { fingerprint: key.fingerprint(HashAlg::Sha256).to_string(), line: key.to_openssh().ok()? })
@@ -168,11 +168,11 @@ impl ConsoleKey {
             // The library that signs here cannot sign with them; an agent can.
             KeypairData::Rsa(_) => {
                 return Err(refused(
-                    "RSA keys cannot be imported: let an agent hold it, or import an Ed25519 or ECDSA key",
+                    "RSA keys cannot be imported: use an SSH agent, or import an Ed25519 or ECDSA key",
                 ));
             }
-            KeypairData::Dsa(_) => return Err(refused("DSA keys are not accepted by sshd any more; make another one")),
-            _ => return Err(refused("a key that needs a device cannot be imported; let an agent hold it")),
+            KeypairData::Dsa(_) => return Err(refused("sshd no longer accepts DSA keys; generate an Ed25519 or ECDSA key")),
+            _ => return Err(refused("hardware-backed keys cannot be imported; use an SSH agent")),
         }
         let key = PrivateKey::new(data, comment).map_err(|error| refused(&error.to_string()))?;
         Ok(Self(Arc::new(key)))
@@ -236,14 +236,14 @@ mod tests {
         let (dir, pool) = pool().await;
         let (_, public) = made(&dir, "key", &["-t", "ed25519"], "");
         let broken = "-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n-----END OPENSSH PRIVATE KEY-----\n";
-        for (text, words) in [(public.as_str(), "no private key"), ("", "no private key"), (broken, "cannot read")] {
+        for (text, words) in [(public.as_str(), "not a private key"), ("", "not a private key"), (broken, "cannot read")] {
             let refused = pool.open_key(&text.into(), None, "x").await.err().expect("refused");
             assert!(matches!(refused, ImportError::Unreadable { .. }), "{refused:?}");
             assert!(refused.to_string().contains(words), "{refused}");
         }
         let (rsa, _) = made(&dir, "rsa", &["-t", "rsa", "-b", "2048", "-m", "PEM"], "");
         let refused = pool.open_key(&rsa, None, "x").await.err().expect("refused");
-        assert!(refused.to_string().contains("let an agent hold it"), "{refused}");
+        assert!(refused.to_string().contains("use an SSH agent"), "{refused}");
     }
 
     #[tokio::test]
@@ -260,6 +260,6 @@ mod tests {
         pool.drop_key(&key.fingerprint());
         assert_eq!(agent_offers(&dir.path().join("run/agent")).await.expect("offers"), []);
         let nobody = agent_offers(&dir.path().join("nobody")).await.expect_err("nobody");
-        assert!(nobody.starts_with("no agent answers at /tmp/"), "{nobody}");
+        assert!(nobody.starts_with("cannot reach the SSH agent at /tmp/"), "{nobody}");
     }
 }

@@ -193,7 +193,7 @@ impl Host {
         match output.text().trim() {
             "started" => Ok(StartedJob::Started),
             "already" => Ok(StartedJob::Already),
-            other => Err(self.garbled("the start of a job", other)),
+            other => Err(self.garbled("the job start script", other)),
         }
     }
 
@@ -209,7 +209,7 @@ impl Host {
             None => (output.stdout.as_slice(), &[][..]),
         };
         let state = String::from_utf8_lossy(state);
-        parse_state(&state, rest.to_vec()).ok_or_else(|| self.garbled("the state of a job", &state))
+        parse_state(&state, rest.to_vec()).ok_or_else(|| self.garbled("the job status script", &state))
     }
 
     /// Follows the job until it ends or `deadline` passes (then `Running`); `on_output` hears all it writes, from
@@ -238,7 +238,7 @@ impl Host {
                 Ok(output) => {
                     let text = output.error_text();
                     let state = text.lines().last().unwrap_or_default();
-                    return parse_state(state, Vec::new()).ok_or_else(|| self.garbled("the end of a job", &text));
+                    return parse_state(state, Vec::new()).ok_or_else(|| self.garbled("the job wait script", &text));
                 }
                 Err(RemoteError::Deadline { .. }) => (failure, silent) = (None, None),
                 Err(error) if error.transient() => {
@@ -285,7 +285,7 @@ fn check_unit(unit: &str) -> Result<(), RemoteError> {
     if (1..=120).contains(&unit.len()) && unit.chars().all(plain) && !unit.starts_with('-') {
         return Ok(());
     }
-    Err(RemoteError::Invalid { what: format!("“{unit}” is no name for a job: use a-z, 0-9 and -") })
+    Err(RemoteError::Invalid { what: format!("invalid job name “{unit}”: use a-z, 0-9 and -") })
 }
 
 fn parse_state(line: &str, output: Vec<u8>) -> Option<JobState> {

@@ -41,7 +41,7 @@ impl ConsoleKey {
     pub fn from_pem(pem: &SecretString) -> Result<Self, RemoteError> {
         let key = PrivateKey::from_openssh(pem.expose_secret()).map_err(unusable)?;
         if key.is_encrypted() {
-            return Err(unusable("it is protected by a passphrase"));
+            return Err(unusable("the key is protected by a passphrase"));
         }
         Ok(Self(Arc::new(key)))
     }

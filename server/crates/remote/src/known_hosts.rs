@@ -84,16 +84,16 @@ fn known_line(number: usize, line: &str) -> Result<Option<KnownLine>, &'static s
     let words: Vec<&str> = line.split(' ').filter(|word| !word.is_empty()).collect();
     let Some(first) = words.first().filter(|word| !word.starts_with('#')) else { return Ok(None) };
     if words.len() < if first.starts_with('@') { 4 } else { 3 } {
-        return Err("it is not “names algorithm key”, as lines of a known_hosts file are");
+        return Err("expected the known_hosts format “names algorithm key”");
     }
-    let entry: Entry = line.parse().map_err(|_| "its key cannot be read")?;
+    let entry: Entry = line.parse().map_err(|_| "invalid public key")?;
     let marker = match entry.marker() {
         None => Marker::Key,
         Some(known_hosts::Marker::CertAuthority) => Marker::Authority,
         Some(known_hosts::Marker::Revoked) => Marker::Revoked,
     };
     let public = entry.public_key();
-    let key = public.to_openssh().ok().and_then(|line| host_key(&line).ok()).ok_or("its key cannot be read")?;
+    let key = public.to_openssh().ok().and_then(|line| host_key(&line).ok()).ok_or("invalid public key")?;
     let names = words[usize::from(marker != Marker::Key)].to_owned();
     Ok(Some(KnownLine { number, marker, names, key, comment: public.comment().to_owned() }))
 }
@@ -112,7 +112,7 @@ async fn find(name: &str, text: &str) -> io::Result<Vec<usize>> {
         }
     };
     let both = async { tokio::join!(feed, child.wait_with_output()).1 };
-    let output = timeout(DEADLINE, both).await.map_err(|_| io::Error::other("it did not end"))??;
+    let output = timeout(DEADLINE, both).await.map_err(|_| io::Error::other("timed out"))??;
     // “# Host NAME found: line 3 CA”; lines themselves follow, and none of them is a comment.
     let number =
         |line: &str| line.strip_prefix("# Host ")?.split(" found: line ").nth(1)?.split(' ').next()?.parse().ok();
@@ -175,7 +175,7 @@ mod tests {
         let text = format!("db1 {ED}\ndb2 ssh-ed25519\n\ndb3 ssh-ed25519 AAAA\n@other db4 {ED}\nnonsense");
         let wrong = KnownHosts::read(&text).err().expect("refused");
         assert_eq!(wrong.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [2, 4, 5, 6]);
-        assert!(wrong[0].1.contains("names algorithm key") && wrong[1].1.contains("key cannot be read"), "{wrong:?}");
+        assert!(wrong[0].1.contains("names algorithm key") && wrong[1].1.contains("invalid public key"), "{wrong:?}");
     }
 
     proptest! {

@@ -16,7 +16,7 @@ pub(crate) async fn next_connection(listener: &UnixListener) -> UnixStream {
         match listener.accept().await {
             Ok((stream, _)) => return stream,
             Err(error) => {
-                tracing::warn!(%error, "a connection to a socket of the console's own has to wait");
+                tracing::warn!(%error, "cannot accept a connection on a local socket; retrying");
                 sleep(PAUSE).await;
             }
         }

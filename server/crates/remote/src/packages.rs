@@ -43,7 +43,7 @@ pub async fn look(host: &Host) -> Result<Option<Packages>, RemoteError> {
 fn parse(text: &str) -> Result<Option<Packages>, &'static str> {
     let lines: Vec<(&str, &str)> = text.lines().filter_map(|line| line.split_once('=')).collect();
     let said = |key: &str| lines.iter().find(|(k, _)| *k == key).map(|(_, value)| *value);
-    said("end").ok_or("it ended too early")?;
+    said("end").ok_or("the output is truncated")?;
     let manager = match said("manager") {
         Some("apt") => PackageManager::Apt,
         Some("dnf") => PackageManager::Dnf,

@@ -136,13 +136,13 @@ impl HostPool {
     /// or where an agent has the keys.
     pub async fn place_key(&self, target: &Target, password: &SecretString) -> Result<KeyPlaced, RemoteError> {
         if password.expose_secret().is_empty() || !is_line(password) {
-            return Err(RemoteError::Invalid { what: "This cannot be a password of a login".into() });
+            return Err(RemoteError::Invalid { what: "Invalid password: enter one line of at most 1024 bytes".into() });
         }
         let line = match &target.login {
             Login::Console => self.own_key().public_line(),
             Login::Key(key) => key.public_line(),
             Login::Agent(_) => {
-                let what = "This host is entered with an agent's keys: put one of them there yourself".into();
+                let what = "This host uses an SSH agent: install one of the agent's keys on the host manually".into();
                 return Err(RemoteError::Invalid { what });
             }
         };
@@ -211,11 +211,11 @@ fn make_private(directory: &Path) -> Result<(), RemoteError> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let (found, own) = (fs::symlink_metadata(directory)?, fs::metadata("/proc/self")?);
         if !found.is_dir() || found.uid() != own.uid() {
-            return Err(std::io::Error::other("it belongs to somebody else"));
+            return Err(std::io::Error::other("the path is not a directory owned by the console's user"));
         }
         fs::set_permissions(directory, fs::Permissions::from_mode(0o700))
     };
-    make().map_err(RemoteError::local(format!("cannot make {}", directory.display())))
+    make().map_err(RemoteError::local(format!("cannot create {}", directory.display())))
 }
 
 fn entries(directory: &Path) -> Vec<PathBuf> {

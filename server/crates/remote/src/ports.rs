@@ -53,7 +53,7 @@ fn parse(text: &str, count: usize) -> Result<Vec<PortReach>, String> {
             *slot = Some(reach(status, words.next().unwrap_or_default()));
         }
     }
-    found.into_iter().enumerate().map(|(i, reach)| reach.ok_or(format!("no answer for target {i}"))).collect()
+    found.into_iter().enumerate().map(|(i, reach)| reach.ok_or(format!("no result for target {i}"))).collect()
 }
 
 /// From bash's status and text, or curl's exit code behind a 1 and its text.

@@ -219,7 +219,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, E: AsyncRead + Unpin> Dialogue
         };
         let ((), (out, status), (err, _)) =
             tokio::try_join!(feed, until_mark(stdout, &end, command.cap), until_mark(stderr, &end, STDERR_CAP))?;
-        let status = status.trim().parse().map_err(|_| io::Error::other("it told no exit status"))?;
+        let status = status.trim().parse().map_err(|_| io::Error::other("the root shell returned no exit status"))?;
         Ok(Output { status, truncated: out.truncated || err.truncated, stdout: out.bytes, stderr: err.bytes })
     }
 }

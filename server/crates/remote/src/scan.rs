@@ -49,7 +49,7 @@ pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<V
     };
     let keys = parse_scan(&output);
     if keys.is_empty() {
-        let detail = format!("it takes connections, yet showed no host key within {} s", deadline.as_secs());
+        let detail = format!("the port accepts connections, but no host key was received within {} s", deadline.as_secs());
         return Err(RemoteError::NotSsh { host: address.into(), address: endpoint, detail });
     }
     Ok(keys)
@@ -185,7 +185,7 @@ fn parse_scan(text: &str) -> Vec<HostKey> {
 pub fn host_key(line: &str) -> Result<HostKey, RemoteError> {
     let mut words = line.split_whitespace();
     let (Some(algorithm), Some(base64)) = (words.next(), words.next()) else {
-        return Err(RemoteError::Key { detail: "a public key is “algorithm base64”".into() });
+        return Err(RemoteError::Key { detail: "expected a public key in the format “algorithm base64”".into() });
     };
     let public_key = format!("{algorithm} {base64}");
     let parsed =

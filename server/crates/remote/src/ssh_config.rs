@@ -227,7 +227,7 @@ fn word(text: &str) -> Result<&str, RemoteError> {
     if !text.is_empty() && text.chars().all(plain) && !text.starts_with('-') {
         Ok(text)
     } else {
-        Err(RemoteError::Invalid { what: format!("“{text}” cannot stand in an ssh configuration") })
+        Err(RemoteError::Invalid { what: format!("“{text}” is not a valid value in an SSH configuration") })
     }
 }
 

@@ -188,12 +188,12 @@ impl Host {
         let far = match timeout(FORWARD_DEADLINE, self.dial(state, to)).await {
             Ok(Ok(far)) => far,
             Ok(Err(error)) => return state.set_problem(Some(error.to_string())),
-            Err(_) => return state.set_problem(Some(format!("{}: no answer through ssh", self.name()))),
+            Err(_) => return state.set_problem(Some(format!("{}: the SSH tunnel timed out", self.name()))),
         };
         let (connection, mut far) = far;
         match copy_bidirectional(&mut near, &mut far).await {
             Ok((_, 0)) => {
-                let said = connection.0.logged("open failed").unwrap_or_else(|| "closed without an answer".into());
+                let said = connection.0.logged("open failed").unwrap_or_else(|| "connection closed without a response".into());
                 state.set_problem(Some(format!("{}: {to}: {said}", self.name())));
             }
             _ => state.set_problem(None),

@@ -52,7 +52,7 @@ impl FromStr for AuditFormat {
         match text {
             "csv" => Ok(Self::Csv),
             "ndjson" => Ok(Self::Ndjson),
-            _ => Err("A file is csv or ndjson"),
+            _ => Err("The format must be csv or ndjson"),
         }
     }
 }
@@ -72,16 +72,16 @@ impl Audit {
         format: AuditFormat,
     ) -> Result<AuditParts, CoreError> {
         let words = filter.words();
-        let what = if words.is_empty() { "all rows" } else { words.as_str() };
+        let what = if words.is_empty() { "all records" } else { words.as_str() };
         self.record(AuditDraft::by(permit.actor(), "audit.export", format.extension()).detail(what)).await?;
         let last = self.store.audit_head().await?.map_or(0, |(seq, _)| seq);
         let (parts, taken) = mpsc::channel(AHEAD);
         let (store, filter, redact) = (self.store.clone(), filter.clone(), super::redact(permit.actor()));
         tokio::spawn(async move {
             if let Err(error) = write_parts(&store, &filter, redact.as_ref(), last, format, &parts).await {
-                tracing::warn!(error = chain(&error), "a file of the audit trail broke off");
+                tracing::warn!(error = chain(&error), "audit log export failed");
                 // Whoever takes the file may be gone; nobody else needs to know.
-                let _ = parts.send(Err(io::Error::other("the audit trail could not be read on"))).await;
+                let _ = parts.send(Err(io::Error::other("cannot read the rest of the audit log"))).await;
             }
         });
         Ok(ReceiverStream::new(taken))
@@ -96,7 +96,7 @@ async fn write_parts(
     format: AuditFormat,
     parts: &mpsc::Sender<io::Result<Vec<u8>>>,
 ) -> Result<(), CoreError> {
-    let broken = |error: io::Error| CoreError::caused("writing a file of the audit trail", error);
+    let broken = |error: io::Error| CoreError::caused("cannot write the audit log export", error);
     let mut after = 0;
     let mut part =
         if format == AuditFormat::Csv { csv(&[HEADER.map(Cow::Borrowed)]).map_err(broken)? } else { Vec::new() };

@@ -42,7 +42,7 @@ impl Audit {
                 let (audit, sink, sender) = &*state;
                 let mut pause = PAUSE.0;
                 while let Err(problem) = audit.ship(sink, sender).await {
-                    tracing::warn!(target = sink.target(), problem = problem.title, "audit rows wait to be sent");
+                    tracing::warn!(target = sink.target(), problem = problem.title, "cannot forward audit records; retrying");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(PAUSE.1);
                 }
@@ -68,7 +68,7 @@ impl Audit {
                 (Ok(_), AuditSink::Syslog { server, authorities }) => {
                     syslog::send(server, authorities.as_deref(), &rows).await
                 }
-                (Ok(_), AuditSink::Webhook { .. }) => Err(failure("The client could not be made")),
+                (Ok(_), AuditSink::Webhook { .. }) => Err(failure("Cannot create the HTTP client")),
             };
             let known = cursor.clone();
             match &sent {
@@ -109,6 +109,6 @@ impl Audit {
 }
 
 fn unreadable(error: &CoreError) -> Problem {
-    tracing::warn!(error = chain(error), "the audit trail could not be read to be sent");
-    failure("The console's own storage failed")
+    tracing::warn!(error = chain(error), "cannot read the audit log for forwarding");
+    failure("Cannot access the console's database")
 }

@@ -51,18 +51,18 @@ pub(super) async fn send(server: &SyslogServer, authorities: Option<&str>, rows:
     }
     let config = tls(authorities)?;
     let host = ServerName::try_from(server.host.clone())
-        .map_err(|_| failure("The server's name is none that a certificate could be for"))?;
+        .map_err(|_| failure("The server name is not a valid TLS server name"))?;
     let shaking = TlsConnector::from(Arc::new(config)).connect(host, stream);
     let stream = timeout(PATIENCE, shaking).await.map_err(|_| late())?;
     pour(stream.map_err(|error| failure(format!("TLS failed: {error}")))?, &frames).await
 }
 
 fn late() -> Problem {
-    failure(format!("The server did not answer within {} s", PATIENCE.as_secs()))
+    failure(format!("Timed out after {} s waiting for the server", PATIENCE.as_secs()))
 }
 
 fn tls(authorities: Option<&str>) -> Result<ClientConfig, Problem> {
-    let wrong = |error: &dyn std::fmt::Display| failure(format!("The certificates to trust cannot be used: {error}"));
+    let wrong = |error: &dyn std::fmt::Display| failure(format!("Cannot load the CA certificates: {error}"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().map_err(|error| wrong(&error))?;
@@ -78,7 +78,7 @@ fn tls(authorities: Option<&str>) -> Result<ClientConfig, Problem> {
 
 async fn datagrams(server: &SyslogServer, lines: impl Iterator<Item = String>) -> io::Result<()> {
     let to = tokio::net::lookup_host((server.host.as_str(), server.port)).await?.next();
-    let to = to.ok_or_else(|| io::Error::other("the name has no address"))?;
+    let to = to.ok_or_else(|| io::Error::other("the host name does not resolve to an address"))?;
     let from = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let socket = UdpSocket::bind(from).await?;
     socket.connect(to).await?;
@@ -93,7 +93,7 @@ async fn pour(mut stream: impl AsyncRead + AsyncWrite + Unpin, frames: &[u8]) ->
         stream.write_all(frames).await?;
         stream.shutdown().await
     };
-    let broke = |error: io::Error| failure(format!("The connection broke: {error}"));
+    let broke = |error: io::Error| failure(format!("Connection lost: {error}"));
     timeout(PATIENCE, sent).await.map_err(|_| late())?.map_err(broke)?;
     let mut rest = Vec::new();
     match timeout(CLOSING, stream.take(4096).read_to_end(&mut rest)).await {

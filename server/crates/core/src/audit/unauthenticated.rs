@@ -57,7 +57,7 @@ impl Audit {
         let Some(left_out) = self.unauthenticated.take(self.clock.now()) else { return Ok(()) };
         if left_out > 0 {
             let before = if draft.detail.is_empty() { String::new() } else { format!("{}; ", draft.detail) };
-            draft.detail = format!("{before}before it {left_out} more by strangers that have no row");
+            draft.detail = format!("{before}earlier attempts by unauthenticated clients not recorded: {left_out}");
         }
         self.record(draft).await
     }

@@ -26,7 +26,7 @@ const SIGNATURE: &str = "quorate-signature";
 pub(super) fn client(authorities: Option<&str>) -> Result<Client, Problem> {
     // reqwest comes without a provider of its own; whoever installed one before installed this one.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let wrong = |_| failure("The certificates to trust cannot be used");
+    let wrong = |_| failure("Cannot load the CA certificates");
     let mut builder = Client::builder().redirect(Policy::none()).timeout(PATIENCE).user_agent("quorate");
     if let Some(pem) = authorities {
         builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes()).map_err(wrong)?);
@@ -42,7 +42,7 @@ pub(super) async fn send(
     rows: &[AuditEvent],
     now: Timestamp,
 ) -> Result<(), Problem> {
-    let body = ndjson(rows).map_err(|error| failure(format!("The batch could not be written: {error}")))?;
+    let body = ndjson(rows).map_err(|error| failure(format!("Cannot serialize the batch: {error}")))?;
     let request = client
         .post(url.url().clone())
         .header("content-type", "application/x-ndjson")
@@ -51,9 +51,9 @@ pub(super) async fn send(
     match request.send().await {
         Ok(answer) if answer.status().is_success() => Ok(()),
         Ok(answer) if answer.status().is_redirection() => {
-            Err(failure(format!("The receiver answered {}; redirects are not followed", answer.status().as_u16())))
+            Err(failure(format!("The webhook returned HTTP {}; redirects are not followed", answer.status().as_u16())))
         }
-        Ok(answer) => Err(failure(format!("The receiver answered {}", answer.status().as_u16()))),
+        Ok(answer) => Err(failure(format!("The webhook returned HTTP {}", answer.status().as_u16()))),
         Err(error) => Err(failure(words(&error.without_url()))),
     }
 }
@@ -61,7 +61,7 @@ pub(super) async fn send(
 /// Why nobody answered, without the URL, whose path can be a secret.
 fn words(error: &reqwest::Error) -> String {
     let mut text = if error.is_timeout() {
-        format!("The receiver did not answer within {} s", PATIENCE.as_secs())
+        format!("Timed out after {} s waiting for the webhook", PATIENCE.as_secs())
     } else if error.is_connect() {
         "Connecting failed".to_owned()
     } else {

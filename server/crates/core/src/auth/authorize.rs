@@ -138,10 +138,10 @@ impl Auth {
     /// `Reauthenticate` for a session, `Forbidden` for a token; both leave an audit row.
     pub async fn check_dangerous(&self, actor: &Actor, title: &str) -> Result<(), CoreError> {
         if let Via::Token { destructive: false, name, .. } = &actor.via {
-            let why = format!("The token {name} may not start destructive operations");
+            let why = format!("The token {name} is not allowed to start destructive operations");
             self.audit.record_denial(actor, "operation.start", title, &why).await;
             let problem = Problem::new(ProblemKind::Forbidden, why);
-            return Err(problem.with_detail("Make a token with the scope “destructive”.").into());
+            return Err(problem.with_detail("Create a token with the scope “destructive”.").into());
         }
         self.check_person(actor, "operation.start", title).await
     }
@@ -156,9 +156,9 @@ impl Auth {
             return Ok(());
         }
         let title =
-            if actor.password { "Give your password again to go on" } else { "Prove again who you are to go on" };
+            if actor.password { "Enter your password again to continue" } else { "Re-authenticate to continue" };
         let problem = Problem::new(ProblemKind::Reauthenticate, title)
-            .with_detail("It is asked for before what can do harm, and counts for five minutes.");
+            .with_detail("Sensitive actions require re-authentication, which is valid for five minutes.");
         self.audit.record_denial(actor, action, object, &problem.title).await;
         Err(problem.into())
     }

@@ -134,7 +134,7 @@ impl Auth {
         }
         let kept = self.store.sealed_setting(SETTING).await?;
         if kept.is_some() && before.issuer != settings.issuer {
-            let why = "The secret that is kept belongs to another issuer; give the one of this provider";
+            let why = "The stored client secret belongs to a different issuer; enter the secret for this provider";
             return Err(Problem::field("client_secret", why).into());
         }
         Ok(kept)

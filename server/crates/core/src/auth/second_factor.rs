@@ -28,7 +28,7 @@ const RECOVERY_CODES: usize = 10;
 /// The name of the setting.
 const POLICY: &str = "login_policy";
 /// What a wrong, spent or late code is told.
-const WRONG_CODE: &str = "This code is not right, or was used already; wait for the next one";
+const WRONG_CODE: &str = "The code is incorrect or was already used; wait for the next code";
 
 impl Auth {
     /// Ends a login that is halfway with a code, or with a recovery code.
@@ -70,7 +70,7 @@ impl Auth {
         let row = self.halfway_user(halfway, true).await?;
         let draft = |action: &str| AuditDraft::of(&row.name, source, action, &row.name);
         let codes = self.confirm((&row.id, &row.name), code, draft("second_factor.enrol")).await?;
-        self.note_login(&row, source, "with a new second factor").await?;
+        self.note_login(&row, source, "with newly set up two-factor authentication").await?;
         Ok((LoggedIn { user: row.id, auth_epoch: row.auth_epoch }, codes))
     }
 
@@ -112,7 +112,7 @@ impl Auth {
     pub async fn renew_recovery_codes(&self, actor: &Actor) -> Result<RecoveryCodes, CoreError> {
         self.check_own(actor, "second_factor.renew_codes").await?;
         if !self.has_second_factor(&actor.user).await? {
-            return Err(CoreError::conflict("There are recovery codes only beside a second factor; set one up first"));
+            return Err(CoreError::conflict("Recovery codes require two-factor authentication; set it up first"));
         }
         let mut tx = self.store.begin().await?;
         let codes = new_codes(&mut tx, &actor.user).await?;
@@ -129,13 +129,14 @@ impl Auth {
     pub async fn remove_own_second_factor(&self, actor: &Actor) -> Result<(), CoreError> {
         self.check_own(actor, "second_factor.remove").await?;
         if self.is_required(actor).await? {
-            let stays = Problem::new(ProblemKind::Conflict, "This console asks you for a second factor, so it stays");
-            let how = "To move to another device, let an admin reset it: the next login makes a new one.";
+            let stays = Problem::new(ProblemKind::Conflict, "Two-factor authentication is required for your account and cannot be removed");
+            let how = "To switch devices, ask an admin to reset two-factor authentication. You then set it up again at \
+             your next login.";
             return Err(stays.with_detail(how).into());
         }
         let mut tx = self.store.begin().await?;
         if !tx.delete_second_factor(&actor.user).await? {
-            return Err(CoreError::conflict("There is no second factor to remove"));
+            return Err(CoreError::conflict("Two-factor authentication is not set up"));
         }
         let draft = AuditDraft::by(actor, "second_factor.remove", &actor.name);
         draft.write(&mut tx, self.clock.now()).await?;
@@ -149,13 +150,13 @@ impl Auth {
     /// `NotFound`; `Conflict` for a user without one, and for oneself; `Reauthenticate`.
     pub async fn reset_second_factor(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {
         if *user == permit.actor().user {
-            return Err(CoreError::conflict("This is you: remove your second factor under Settings instead"));
+            return Err(CoreError::conflict("Remove your own two-factor authentication under Settings instead"));
         }
         self.check_person(permit.actor(), "second_factor.reset", user.as_str()).await?;
         let mut tx = self.store.begin().await?;
         let row = user_in(&mut tx, user).await?;
         if !tx.delete_second_factor(user).await? {
-            return Err(CoreError::conflict(format!("{} has no second factor", row.name)));
+            return Err(CoreError::conflict(format!("{} has not set up two-factor authentication", row.name)));
         }
         tx.raise_epoch(user).await?;
         tx.delete_sessions_of(user).await?;
@@ -185,7 +186,7 @@ impl Auth {
         self.check_person(permit.actor(), "settings.login_policy", "login").await?;
         let mut tx = self.store.begin().await?;
         tx.set_setting(POLICY, &policy).await?;
-        let detail = format!("second factor for {:?}", policy.second_factor).to_lowercase();
+        let detail = format!("two-factor authentication required for {:?}", policy.second_factor).to_lowercase();
         let draft = AuditDraft::by(permit.actor(), "settings.login_policy", "login").detail(&detail);
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
@@ -249,7 +250,7 @@ impl Auth {
         let enrolment = totp::enrolment(&key, name)?;
         let mut tx = self.store.begin().await?;
         if !tx.propose_second_factor(user, &key).await? {
-            return Err(CoreError::conflict("There is a second factor already; remove that one first"));
+            return Err(CoreError::conflict("Two-factor authentication is already set up; remove it first"));
         }
         tx.commit().await?;
         Ok(enrolment)
@@ -269,13 +270,13 @@ impl Auth {
         let proposed = tx.second_factor(user).await?.filter(|row| row.confirmed_at.is_none());
         let Some(proposed) = proposed else {
             tx.rollback().await?;
-            return Err(CoreError::conflict("There is no second factor to confirm; begin anew"));
+            return Err(CoreError::conflict("No two-factor authentication setup is in progress; start again"));
         };
         let Some(step) = totp::step_of(&proposed.key, code.expose_secret(), now)? else {
             tx.rollback().await?;
             self.audit.record(draft.outcome(AuditOutcome::Failed).detail("wrong code")).await?;
-            let why = "This code is not right: scan the code that this page shows, compare the clock of your device, and give \
-                       the code that is shown now";
+            let why = "The code is incorrect: scan the QR code on this page, check your device's clock, and enter the \
+             current code";
             return Err(Problem::field("code", why).into());
         };
         tx.confirm_second_factor(user, now, step).await?;
@@ -292,7 +293,7 @@ impl Auth {
         let row = self.store.user(&halfway.user).await?;
         let good = |row: &UserRow| row.may_log_in() && row.auth_epoch == halfway.auth_epoch;
         let row = row.filter(|row| !over && halfway.enrol == enrol && good(row));
-        row.ok_or_else(|| Problem::new(ProblemKind::Unauthenticated, "This took too long; log in again").into())
+        row.ok_or_else(|| Problem::new(ProblemKind::Unauthenticated, "The login timed out; log in again").into())
     }
 
     async fn check_enrollment(&self, actor: &Actor) -> Result<(), CoreError> {
@@ -306,7 +307,7 @@ impl Auth {
     async fn check_own(&self, actor: &Actor, action: &str) -> Result<(), CoreError> {
         match actor.via {
             Via::Session => self.check_person(actor, action, &actor.name).await,
-            _ => Err(Problem::new(ProblemKind::Forbidden, "The own account is changed in the browser").into()),
+            _ => Err(Problem::new(ProblemKind::Forbidden, "Account settings can only be changed in the browser").into()),
         }
     }
 }

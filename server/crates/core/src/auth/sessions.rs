@@ -127,16 +127,16 @@ impl Auth {
                     // The name typed is not written: people type their password into the wrong field.
                     None => self.audit.record_of_nobody(failed("an unknown name")).await?,
                 }
-                return Err(Problem::new(ProblemKind::Unauthenticated, "The name or the password is not right").into());
+                return Err(Problem::new(ProblemKind::Unauthenticated, "Incorrect user name or password").into());
             }
         };
         self.login.throttle.succeeded(tries);
         if !self.password_opens(row.role).await? {
             let draft = AuditDraft::of(&row.name, source, "session.login", &row.name).outcome(AuditOutcome::Failed);
-            self.audit.record(draft.detail("passwords are for admins only")).await?;
-            let title = "Only admins log in with a password here";
+            self.audit.record(draft.detail("password login is restricted to admins")).await?;
+            let title = "Only admins can log in with a password";
             return Err(Problem::new(ProblemKind::Forbidden, title)
-                .with_detail("Use the button for single sign-on.")
+                .with_detail("Log in with single sign-on.")
                 .into());
         }
         let entered = self.entered(&row, ProvedBy::Password).await?;
@@ -145,7 +145,7 @@ impl Auth {
             // Also when nothing follows: whoever has somebody's password shows here.
             Entered::Halfway(_) => {
                 let draft = AuditDraft::of(&row.name, source, "session.password", &row.name);
-                self.audit.record(draft.detail("right; the second factor is asked for")).await?;
+                self.audit.record(draft.detail("password correct; two-factor authentication required")).await?;
             }
         }
         Ok(entered)
@@ -237,7 +237,7 @@ impl Auth {
     /// `Throttled`, or `Invalid` at `password` or `code`.
     pub async fn reauthenticate_by_code(&self, actor: &Actor, code: &SecretString) -> Result<Timestamp, CoreError> {
         if actor.password {
-            return Err(Problem::field("password", "Give your password as well").into());
+            return Err(Problem::field("password", "Enter your password as well").into());
         }
         let draft = || AuditDraft::by(actor, "session.reauthenticate", &actor.name);
         self.prove_code((&actor.user, &actor.name), code, draft()).await?;
@@ -262,7 +262,7 @@ impl Auth {
         if !self.has_second_factor(&actor.user).await? {
             return Ok((row, ""));
         }
-        let code = code.ok_or_else(|| Problem::field("code", "Give a code of your second factor as well"))?;
+        let code = code.ok_or_else(|| Problem::field("code", "Enter a two-factor authentication code as well"))?;
         let failed = AuditDraft::by(actor, action, &actor.name);
         Ok((row, self.prove_code((&actor.user, &actor.name), &code, failed).await?))
     }
@@ -270,7 +270,7 @@ impl Auth {
     /// Counts a try.
     pub(crate) fn begin_try(&self, tries: Tries<'_>) -> Result<(), CoreError> {
         self.login.throttle.begin(tries, self.clock.now()).map_err(|seconds| {
-            Problem::new(ProblemKind::Throttled, format!("Too many tries; try again in {seconds} seconds"))
+            Problem::new(ProblemKind::Throttled, format!("Too many attempts; try again in {seconds} seconds"))
                 .with_detail(seconds.to_string())
                 .into()
         })

@@ -69,7 +69,7 @@ impl Auth {
             return Err(self.refuse_code("setup.redeem", source).await?);
         }
         if !no_person(&tx.users().await?) {
-            return Err(CoreError::conflict("The console is set up already; log in instead"));
+            return Err(CoreError::conflict("The console is already set up; log in instead"));
         }
         let mut user = self.new_user(name, Role::Admin, UserState::Active, Some(hash));
         user.last_login = Some(now);
@@ -109,9 +109,9 @@ impl Auth {
         };
         passwords::check_new(&user.name, &password)?;
         if !self.password_opens(user.role).await? {
-            let title = "Only admins log in with a password here, so this invitation opens nothing";
-            let how = "Log in with the button for single sign-on. If it says that another user has your name, ask an admin to \
-                       withdraw the invitation.";
+            let title = "This invitation cannot be used, because only admins can log in with a password";
+            let how = "Log in with single sign-on. If a user with your name already exists, ask an admin to withdraw the \
+             invitation.";
             return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(how).into());
         }
         tx.set_user_password(&user.id, Some(&hash)).await?;
@@ -147,7 +147,7 @@ impl Auth {
 
     async fn refuse_code(&self, action: &str, source: &str) -> Result<CoreError, CoreError> {
         self.audit.record_of_nobody(AuditDraft::of("nobody", source, action, "").outcome(AuditOutcome::Failed)).await?;
-        let why = "This code is not right, was used already, or is older than 30 minutes";
+        let why = "The code is incorrect, was already used, or is older than 30 minutes";
         Ok(Problem::field("code", why).into())
     }
 }

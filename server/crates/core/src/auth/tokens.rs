@@ -67,9 +67,9 @@ impl Dead {
     fn problem(self, token: &TokenRow) -> Problem {
         let title = match self {
             Self::Expired(end) => {
-                format!("The token {} expired on {}; make another one", token.name, end.to_utc_text())
+                format!("The token {} expired on {}; create a new token", token.name, end.to_utc_text())
             }
-            Self::Revoked => format!("The token {} was revoked; make another one", token.name),
+            Self::Revoked => format!("The token {} was revoked; create a new token", token.name),
             Self::OwnerDisabled => format!("The owner of the token {} is disabled", token.name),
         };
         Problem::new(ProblemKind::Unauthenticated, title)
@@ -175,7 +175,7 @@ impl Auth {
             Some(owner) => CoreError::not_found("active user", owner),
             None => CoreError::from(
                 Problem::field("role", format!("There is no active user with the role {role} to own the token"))
-                    .with_detail("Make one with `quorate user add`."),
+                    .with_detail("Create a user with `quorate user add`."),
             ),
         })?;
         self.mint(Maker { actor: &Actor::cli(), most: Role::Admin, cli: true }, found, wanted).await
@@ -201,7 +201,7 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn actor_for_token(&self, token: &str, source: &str) -> Result<Result<Actor, Problem>, CoreError> {
-        let unknown = || Problem::new(ProblemKind::Unauthenticated, "This token is not known");
+        let unknown = || Problem::new(ProblemKind::Unauthenticated, "Invalid API token");
         let Some(sent) = self.sent_token(token).await? else { return Ok(Err(unknown())) };
         if let Some(dead) = sent.dead {
             self.note_refusal(&sent, dead, source).await;
@@ -220,12 +220,12 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn token_changed(&self, token: &str, then: &Actor) -> Result<Option<String>, CoreError> {
-        let Some(sent) = self.sent_token(token).await? else { return Ok(Some("The token is gone".to_owned())) };
+        let Some(sent) = self.sent_token(token).await? else { return Ok(Some("The token no longer exists".to_owned())) };
         if let Some(dead) = sent.dead {
             return Ok(Some(dead.problem(&sent.token).title));
         }
         let now = self.token_actor(sent, &then.source).await?;
-        Ok((now.rights != then.rights).then(|| "What the token may was changed; begin anew".to_owned()))
+        Ok((now.rights != then.rights).then(|| "The token's permissions changed. Reconnect.".to_owned()))
     }
 
     async fn sent_token(&self, token: &str) -> Result<Option<Sent>, CoreError> {
@@ -262,15 +262,15 @@ impl Auth {
     async fn owner_of_new(&self, actor: &Actor, wanted: Option<&UserId>) -> Result<UserRow, CoreError> {
         let other = wanted.filter(|user| **user != actor.user);
         if other.is_some() && !actor.rights.allows(Action::ManageUsers, &Scope::Global) {
-            let why = "The tokens of service users are made by admins";
+            let why = "Only admins can create tokens for service accounts";
             self.audit.record_denial(actor, "token.create", "", why).await;
             return Err(Problem::new(ProblemKind::Forbidden, why).into());
         }
         let owner = self.store.user(other.unwrap_or(&actor.user)).await?;
-        let owner = owner.ok_or_else(|| Problem::field("owner", "A token needs a user as its owner"))?;
+        let owner = owner.ok_or_else(|| Problem::field("owner", "The token's owner must be an existing user"))?;
         let wrong = match other {
-            Some(_) if owner.kind == UserKind::Person => "A person makes the own tokens; choose a service user",
-            Some(_) if owner.state != UserState::Active => "This service user is disabled; enable it first",
+            Some(_) if owner.kind == UserKind::Person => "You cannot create a token for another person; choose a service account",
+            Some(_) if owner.state != UserState::Active => "This service account is disabled; enable it first",
             _ => return Ok(owner),
         };
         Err(Problem::field("owner", wrong).into())
@@ -287,7 +287,7 @@ impl Auth {
         let now = self.clock.now();
         let expires_at = expires.end(now).map_err(|why| Problem::field("expires", why))?;
         if let Some(most) = maker.actor.ends_at().filter(|most| expires_at.is_none_or(|end| end > *most)) {
-            let why = format!("A token made by a token ends with it at the latest, on {}", most.to_utc_text());
+            let why = format!("The new token must not outlive the token that creates it, which expires on {}", most.to_utc_text());
             return Err(Problem::field("expires", why).into());
         }
         let rights = self.rights_of(&owner).await?;
@@ -296,7 +296,7 @@ impl Auth {
         let most = Rights { token: Some(scope), ..rights }.most().min(maker.most);
         if role > most {
             let there = if clusters.is_empty() { "" } else { " in these clusters" };
-            let why = format!("{} is {most} at most{there}; a token's role is at most its owner's", owner.name);
+            let why = format!("The highest role of {}{there} is {most}; a token's role cannot exceed its owner's", owner.name);
             return Err(Problem::field("role", why).into());
         }
         let person =
@@ -325,14 +325,14 @@ impl Auth {
         let detail = created_words(&row, &owner, &names);
         AuditDraft::by(maker.actor, "token.create", &row.name).detail(&detail).write(&mut tx, now).await?;
         tx.commit().await?;
-        let summary = summary(row, &[owner]).ok_or_else(|| CoreError::internal("a fresh token has no owner"))?;
+        let summary = summary(row, &[owner]).ok_or_else(|| CoreError::internal("the new token has no owner"))?;
         Ok((summary, SecretString::from(token)))
     }
 
     /// The names of the clusters that a token will be for; its owner, who has `rights`, has to see them.
     async fn names_of(&self, clusters: &[ClusterId], rights: &Rights) -> Result<Vec<String>, CoreError> {
         if clusters.len() > CLUSTERS_MAX {
-            let why = format!("A token is for at most {CLUSTERS_MAX} clusters; choose none for all of them");
+            let why = format!("A token can be limited to at most {CLUSTERS_MAX} clusters; select none to allow all clusters");
             return Err(Problem::field("clusters", why).into());
         }
         let (mut names, mut wrong) = (Vec::new(), Vec::new());
@@ -340,10 +340,10 @@ impl Auth {
             let mut at_cluster = |message| wrong.push(FieldError { field: format!("clusters.{at}"), message });
             match self.store.cluster(cluster).await?.filter(|_| rights.sees(cluster)) {
                 _ if clusters.iter().take(at).any(|other| other == cluster) => {
-                    at_cluster(format!("The cluster {cluster} stands here twice"));
+                    at_cluster(format!("The cluster {cluster} is listed twice"));
                 }
                 Some(record) => names.push(record.name),
-                None => at_cluster(format!("There is no cluster {cluster} for the owner of this token")),
+                None => at_cluster(format!("Cluster {cluster} not found, or not visible to the token's owner")),
             }
         }
         if wrong.is_empty() { Ok(names) } else { Err(Problem::invalid(wrong).into()) }
@@ -357,7 +357,7 @@ impl Auth {
             tx.commit().await
         };
         if let Err(error) = noted.await {
-            tracing::warn!(error = %error, "a token's last use could not be noted");
+            tracing::warn!(error = %error, "cannot record the last use of a token");
         }
     }
 
@@ -377,7 +377,7 @@ impl Auth {
             Ok::<_, CoreError>(tx.commit().await?)
         };
         if let Err(error) = noted.await {
-            tracing::warn!(error = %error, "the use of a dead token could not be noted");
+            tracing::warn!(error = %error, "cannot record the use of an inactive token");
         }
     }
 }
@@ -390,7 +390,7 @@ fn created_words(token: &TokenRow, owner: &UserRow, clusters: &[String]) -> Stri
     }
     match token.expires_at {
         Some(end) => words.push_str(&format!(", until {}", end.to_utc_text())),
-        None => words.push_str(", without an end"),
+        None => words.push_str(", no expiry"),
     }
     if token.destructive {
         words.push_str(", destructive");

@@ -86,7 +86,8 @@ impl Auth {
         check_user_name(name).map_err(|why| Problem::field("name", why))?;
         if !self.password_opens(role).await? {
             let why =
-                "Only admins log in with a password here; others come in by single sign-on, without an invitation";
+                "Only admins can log in with a password; other users log in with single sign-on and need no \
+                 invitation";
             return Err(Problem::field("role", why).into());
         }
         if role == Role::Admin {
@@ -111,7 +112,7 @@ impl Auth {
         let mut tx = self.store.begin().await?;
         let row = user_in(&mut tx, user).await?;
         if row.id == permit.actor().user {
-            return Err(CoreError::conflict("This is you: another admin has to delete your account"));
+            return Err(CoreError::conflict("You cannot delete your own account; ask another admin"));
         }
         self.keep_an_admin(&mut tx, &row).await?;
         tx.delete_user(user).await?;
@@ -141,13 +142,14 @@ impl Auth {
             return Err(CoreError::conflict("Change your own password under Settings instead"));
         }
         if row.password_hash.is_none() && tx.identity_of(user).await?.is_some() {
-            let title = format!("{} logs in by single sign-on and has no password here", row.name);
+            let title = format!("{} logs in with single sign-on and has no password", row.name);
             return Err(CoreError::conflict(title));
         }
         if !self.password_opens(row.role).await? {
-            let title = format!("A password would open nothing to {}: only admins log in with one here", row.name);
+            let title = format!("Cannot reset the password of {}: only admins can log in with a password", row.name);
             let how =
-                "Others come in by single sign-on; delete this account first if it has the name that they have there.";
+                "Other users log in with single sign-on. If the provider uses the same user name, delete this \
+                 account first.";
             return Err(Problem::new(ProblemKind::Conflict, title).with_detail(how).into());
         }
         if row.state == UserState::Active {
@@ -245,7 +247,7 @@ impl Auth {
         let mut tx = self.store.begin().await?;
         // Hashing takes a while, in which an admin may have ended all sessions for a reason.
         if tx.user(&actor.user).await?.is_none_or(|now| now.auth_epoch != row.auth_epoch) {
-            return Err(CoreError::conflict("Your account was changed in this moment; log in again"));
+            return Err(CoreError::conflict("Your account was just modified; log in again"));
         }
         let auth_epoch = tx.set_user_password(&actor.user, Some(&hash)).await?;
         tx.delete_sessions_of(&actor.user).await?;
@@ -338,7 +340,7 @@ impl Auth {
         }
         let draft = AuditDraft::by(actor, action, &actor.name).outcome(AuditOutcome::Failed);
         self.audit.record(draft.detail("wrong password")).await?;
-        Err(Problem::field(field, "This is not your current password").into())
+        Err(Problem::field(field, "The current password is incorrect").into())
     }
 
     pub(crate) fn new_user(&self, name: &str, role: Role, state: UserState, hash: Option<String>) -> UserRow {
@@ -390,9 +392,9 @@ impl Auth {
         let what = match (other, whole) {
             (true, true) => return Ok(()),
             (false, _) => "the only admin who can log in with a password",
-            (true, false) => "the only admin who can log in with a password and is one in every cluster",
+            (true, false) => "the only admin of all clusters who can log in with a password",
         };
-        Err(CoreError::conflict(format!("{} is {what}; make another one first", row.name)))
+        Err(CoreError::conflict(format!("{} is {what}; add another such admin first", row.name)))
     }
 }
 

@@ -36,7 +36,8 @@ impl FromStr for SyslogServer {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "'{text}' is no syslog server; write udp://HOST[:514], tcp://HOST[:601] or tls://HOST[:6514], without a path"
+                "Invalid syslog server '{text}'; use udp://HOST[:514], tcp://HOST[:601] or tls://HOST[:6514], \
+                 without a path"
             )
         };
         let url: Url = text.parse().map_err(|_| wrong())?;
@@ -91,7 +92,7 @@ impl FromStr for WebhookUrl {
 
     fn from_str(text: &str) -> Result<Self, String> {
         // What was written is not repeated: a path can be a secret.
-        let wrong = || "A webhook is an https:// URL (http:// only to this machine itself), without a login".to_owned();
+        let wrong = || "The webhook must be an https:// URL without credentials (http:// is allowed only for localhost)".to_owned();
         let url: Url = text.parse().map_err(|_| wrong())?;
         let here = match url.host() {
             Some(Host::Ipv4(address)) => address.is_loopback(),

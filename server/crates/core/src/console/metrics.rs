@@ -97,14 +97,14 @@ pub(crate) fn job_metrics(last_runs: &BTreeMap<String, LastRun>) -> String {
     each("quorate_job_last_run_timestamp_seconds", "When a background job last finished.", |run| {
         run.ended.0 as f64 / 1000.0
     });
-    each("quorate_job_last_run_success", "Whether its last run succeeded.", |run| flag(run.succeeded));
+    each("quorate_job_last_run_success", "Whether the last run of the background job succeeded.", |run| flag(run.succeeded));
     text.finish()
 }
 
 fn render(all: &[Told<'_>], unfinished: usize, now: Timestamp) -> String {
     let mut text = Text::default();
-    text.one("quorate_operations_unfinished", "Operations that run, wait or rest stuck.", unfinished as f64);
-    text.one("quorate_clusters", "Clusters under management.", all.len() as f64);
+    text.one("quorate_operations_unfinished", "Number of running, waiting or paused operations.", unfinished as f64);
+    text.one("quorate_clusters", "Number of managed clusters.", all.len() as f64);
     health(&mut text, all, now);
     measures(&mut text, all);
     backups(&mut text, all, now);
@@ -134,24 +134,24 @@ fn health(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
         text.family(name, help);
         all.iter().for_each(|told| text.line(name, &[("cluster", &told.view.name)], value(told.view)));
     };
-    each("quorate_cluster_has_leader", "Whether most voters agree on a leader.", &|v| flag(v.leader.is_some()));
-    each("quorate_cluster_has_quorum", "Whether writes are possible.", &|v| {
+    each("quorate_cluster_has_leader", "Whether a majority of voting members agree on a leader.", &|v| flag(v.leader.is_some()));
+    each("quorate_cluster_has_quorum", "Whether the cluster has quorum and can accept writes.", &|v| {
         flag(v.known() && v.tolerance.has_quorum())
     });
-    let help = "Voting members that respond to the console.";
+    let help = "Number of voting members that respond to the console.";
     each("quorate_cluster_reachable_voters", help, &|v| v.reachable_voters() as f64);
-    each("quorate_cluster_voters", "Members that vote.", &|v| v.tolerance.voters as f64);
-    each("quorate_cluster_fault_tolerance", "Members that can be lost before writes stop.", &|v| {
+    each("quorate_cluster_voters", "Number of voting members.", &|v| v.tolerance.voters as f64);
+    each("quorate_cluster_fault_tolerance", "Number of members that can fail without loss of quorum.", &|v| {
         v.tolerance.can_lose() as f64
     });
-    each("quorate_cluster_alarms", "Alarms that etcd raised.", &|v| v.alarms.len() as f64);
-    let help = "Hosts that a rescue went on without and whose old etcd may serve old data.";
+    each("quorate_cluster_alarms", "Number of active etcd alarms.", &|v| v.alarms.len() as f64);
+    let help = "Number of hosts excluded by a quorum recovery and not yet fenced, which may serve stale data.";
     each("quorate_cluster_unfenced_hosts", help, &|v| v.unfenced.len() as f64);
-    each("quorate_cluster_maintenance", "Whether it is under maintenance: its alarms are silenced.", &|v| {
+    each("quorate_cluster_maintenance", "Whether a maintenance window is active and silences the cluster's alarms.", &|v| {
         flag(v.silenced(now))
     });
-    each("quorate_cluster_view_age_seconds", "How old is what is known of it.", &|v| seconds(now.since(v.taken_at)));
-    text.family("quorate_cluster_health", "How it is: 1 for the one level that holds.");
+    each("quorate_cluster_view_age_seconds", "Age of the latest cluster status.", &|v| seconds(now.since(v.taken_at)));
+    text.family("quorate_cluster_health", "Cluster health: 1 for the current level, 0 for the others.");
     for told in all {
         let is = told.view.health().level;
         for of in [HealthLevel::Healthy, HealthLevel::Unknown, HealthLevel::AtRisk, HealthLevel::NoQuorum] {
@@ -159,7 +159,7 @@ fn health(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
             text.line("quorate_cluster_health", &labels, flag(is == of));
         }
     }
-    text.family("quorate_cluster_operations_unfinished", "Operations on it that run, wait or rest stuck.");
+    text.family("quorate_cluster_operations_unfinished", "Number of running, waiting or paused operations on the cluster.");
     for told in all {
         let labels = [("cluster", told.view.name.as_str())];
         text.line("quorate_cluster_operations_unfinished", &labels, told.operations as f64);
@@ -178,24 +178,24 @@ fn measures(text: &mut Text, all: &[Told<'_>]) {
     let most = |told: &Told<'_>, of: fn(&quorate_domain::cluster::MemberStatus) -> u64| {
         told.view.members.iter().filter_map(|m| m.status.as_ref()).map(of).max().map(|value| value as f64)
     };
-    each("quorate_cluster_db_size_bytes", "The greatest database file among its members.", &|t| {
+    each("quorate_cluster_db_size_bytes", "Largest database size among the members.", &|t| {
         most(t, |status| status.db_size.0)
     });
-    each("quorate_cluster_db_in_use_bytes", "How much of it is in use, at most.", &|t| {
+    each("quorate_cluster_db_in_use_bytes", "Largest database size in use among the members.", &|t| {
         most(t, |status| status.db_size_in_use.0)
     });
-    each("quorate_cluster_db_quota_bytes", "The size at which etcd stops taking writes.", &|t| {
+    each("quorate_cluster_db_quota_bytes", "Backend quota: the database size at which etcd rejects writes.", &|t| {
         t.view.quota.map(|quota| quota.0 as f64)
     });
-    each("quorate_cluster_revision", "The newest revision.", &|t| most(t, |status| status.revision.0));
-    each("quorate_cluster_raft_term", "The newest raft term.", &|t| most(t, |status| status.raft_term.0));
+    each("quorate_cluster_revision", "Latest revision.", &|t| most(t, |status| status.revision.0));
+    each("quorate_cluster_raft_term", "Latest Raft term.", &|t| most(t, |status| status.raft_term.0));
     let micros = |value: Option<u32>| value.map(|micros| f64::from(micros) / 1e6);
     each(
         "quorate_cluster_commit_p99_seconds",
-        "In which 99 of 100 commits are on disk, on the slowest member.",
+        "99th percentile of the disk commit latency on the slowest member.",
         &|t| micros(t.latencies.0),
     );
-    each("quorate_cluster_peer_rtt_p99_seconds", "In which 99 of 100 messages go to a peer and back.", &|t| {
+    each("quorate_cluster_peer_rtt_p99_seconds", "99th percentile of the round-trip time between peers.", &|t| {
         micros(t.latencies.1)
     });
 }
@@ -210,28 +210,28 @@ fn backups(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
         }
     };
     let age = |at: Option<Timestamp>| at.map(|at| seconds(now.since(at)));
-    each("quorate_cluster_backup_age_seconds", "Since the newest good snapshot was begun.", &|b| age(b.last_good));
-    each("quorate_cluster_backup_missing", "Whether there is no good snapshot.", &|b| {
+    each("quorate_cluster_backup_age_seconds", "Time since the latest successful snapshot started.", &|b| age(b.last_good));
+    each("quorate_cluster_backup_missing", "Whether the cluster has no successful snapshot.", &|b| {
         Some(flag(b.last_good.is_none()))
     });
-    each("quorate_cluster_backup_overdue", "Whether a snapshot is overdue by its schedule.", &|b| {
+    each("quorate_cluster_backup_overdue", "Whether a scheduled snapshot is overdue.", &|b| {
         Some(flag(b.overdue_since.is_some()))
     });
-    each("quorate_cluster_backup_failed", "Whether the newest snapshot failed.", &|b| {
+    each("quorate_cluster_backup_failed", "Whether the latest snapshot failed.", &|b| {
         Some(flag(!b.problem.is_empty()))
     });
-    each("quorate_cluster_drill_age_seconds", "Since the newest restore drill ended well.", &|b| age(b.last_drill));
+    each("quorate_cluster_drill_age_seconds", "Time since the latest successful restore drill.", &|b| age(b.last_drill));
     each("quorate_cluster_drill_overdue", "Whether a restore drill is overdue.", &|b| {
         Some(flag(b.drill_overdue_since.is_some()))
     });
-    each("quorate_cluster_drill_failed", "Whether the newest restore drill failed.", &|b| {
+    each("quorate_cluster_drill_failed", "Whether the latest restore drill failed.", &|b| {
         Some(flag(!b.drill_problem.is_empty()))
     });
 }
 
 fn members(text: &mut Text, all: &[Told<'_>]) {
     let name = "quorate_cluster_members";
-    text.family(name, "Its members by what they do.");
+    text.family(name, "Number of members by role and reachability.");
     for told in all {
         let members = || told.view.members.iter();
         let answers = |m: &quorate_domain::cluster::MemberView| m.reachability == Reachability::Answering;
@@ -246,7 +246,7 @@ fn members(text: &mut Text, all: &[Told<'_>]) {
         }
     }
     let name = "quorate_member_up";
-    text.family(name, "Whether a member answers; its version as far as it is known.");
+    text.family(name, "Whether the member responds. The version label is empty if the version is unknown.");
     for told in all {
         for member in &told.view.members {
             let id = member.id.to_string();

@@ -22,11 +22,11 @@ use quorate_domain::{
 use quorate_store::{OperationRow, Tx};
 
 /// What a snapshot's row says that was being taken when the copy was made: it may have become good since, so its bytes stay.
-const TAKEN_SINCE: &str = "The console was restored from a copy of its database that was made while this was being taken; what became \
-    of it is not known here. Look into the vault before you delete it";
+const TAKEN_SINCE: &str = "The console was restored from a console backup taken while this snapshot was in progress, so the result is \
+ unknown. Check the backup storage before you delete the snapshot";
 
 /// What a request for approval says that was open when the copy was made: it may have been decided since.
-const RESTORED_SINCE: &str = "the console was restored from a copy of its database";
+const RESTORED_SINCE: &str = "the console was restored from a console backup";
 
 /// What was restored, and what of it waits for a person.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Console {
             match self.lay_to_rest(&mut tx, &row, stamp.at).await {
                 Ok(()) => operations.push((row.id, row.title)),
                 // The engine does not work on what it cannot read.
-                Err(error) => tracing::error!(operation = %row.id, error = chain(&error), "its log cannot be read"),
+                Err(error) => tracing::error!(operation = %row.id, error = chain(&error), "cannot read the operation log"),
             }
         }
         void_all(&mut tx, None, RESTORED_SINCE, now).await?;
@@ -84,10 +84,10 @@ impl Console {
         let restored = Restored { at: now, backup_of: stamp.at };
         tx.set_setting(RESTORED, &Remembered { restored, host_tasks: tasks }).await?;
         let detail = format!(
-            "a copy of {}; to be looked at: {} and {} of hosts",
+            "console backup from {}; to review: {} and {}",
             stamp.at.to_utc_text(),
             counted(after.operations.len() as u64, "operation"),
-            counted(after.host_tasks as u64, "task")
+            counted(after.host_tasks as u64, "host task")
         );
         AuditDraft::by_console("console.restore", "console").detail(&detail).write(&mut tx, now).await?;
         tx.drop_copy_stamp().await?;
@@ -97,8 +97,8 @@ impl Console {
 
     async fn lay_to_rest(&self, tx: &mut Tx, row: &OperationRow, backup_of: Timestamp) -> Result<(), CoreError> {
         let why = format!(
-            "The console was restored from a copy of its database of {}, and this may have gone on, or been ended, since. Look at what is \
-             so now, then go on, undo or hand over",
+            "The console was restored from a console backup taken at {}. This operation may have progressed or \
+             finished since then. Check the current state, then continue, roll back or finish manually",
             backup_of.to_utc_text()
         );
         let id = &row.id;

@@ -52,7 +52,7 @@ impl Hosts {
             let (way, actor) = (way_in_words(&known, row), permit.actor());
             AuditDraft::by(actor, "host.add", &row.name).detail(&way).write(&mut tx, now).await?;
             tx.insert_host(row).await.map_err(|error| taken(error, &format!("hosts.{i}.")))?;
-            let text = format!("It was added as {way}");
+            let text = format!("Added as {way}");
             let event = NewHostEvent { at: now, kind: HostEventKind::Added, actor: &actor.label(), text: &text };
             tx.insert_host_event(&row.id, event).await?;
             if row.elevation == Elevation::SudoPassword && sudo_password.is_some() {
@@ -78,7 +78,7 @@ impl Hosts {
 
     async fn new_rows(&self, hosts: &[NewHost], now: Timestamp) -> Result<Vec<HostSummary>, CoreError> {
         if hosts.is_empty() || hosts.len() > ADD_MAX {
-            return Err(Problem::field("hosts", format!("Give 1 to {ADD_MAX} hosts, one a line")).into());
+            return Err(Problem::field("hosts", format!("Enter 1 to {ADD_MAX} hosts, one per line")).into());
         }
         let known = self.store.hosts().await?;
         let mut places: HashSet<(String, u16)> = known.iter().map(|h| (h.address.clone(), h.port)).collect();
@@ -98,7 +98,7 @@ impl Hosts {
             if !places.insert((target.address.clone(), target.port)) {
                 wrong(
                     "target",
-                    format!("{} port {} is registered already or stands here twice", target.address, target.port),
+                    format!("{} port {} is already registered or is listed twice", target.address, target.port),
                 );
                 continue;
             }
@@ -110,7 +110,7 @@ impl Hosts {
             if let Err(message) = check_name(&name) {
                 wrong("name", message);
             } else if !names.insert(name.to_ascii_lowercase()) {
-                wrong("name", format!("A host named {name} is registered already or stands here twice"));
+                wrong("name", format!("A host named {name} is already registered or is listed twice"));
             } else {
                 let (jump, key) = (host.jump.clone(), host.key.clone());
                 rows.push(HostSummary { jump, key, labels, ..self.new_row(target, name, host.elevation, now) });

@@ -33,7 +33,7 @@ impl Hosts {
         let placed = self.pool()?.place_key(&target, password).await;
         let (detail, outcome) = match &placed {
             Ok(KeyPlaced::Added) => (format!("added for {}", row.user), AuditOutcome::Ok),
-            Ok(KeyPlaced::Present) => (format!("was there for {}", row.user), AuditOutcome::Ok),
+            Ok(KeyPlaced::Present) => (format!("already present for {}", row.user), AuditOutcome::Ok),
             Err(error) => (error.to_string(), AuditOutcome::Failed),
         };
         self.audit
@@ -62,7 +62,7 @@ impl Hosts {
             let _turn = service.tasks.turn().await;
             // What goes wrong is in the host's row; only a console that is going away has more to say.
             if let Err(error) = service.look_and_note(&host).await {
-                tracing::info!(%host, error = crate::error::chain(&error), "a host was not looked at");
+                tracing::info!(%host, error = crate::error::chain(&error), "host check failed");
             }
         });
     }
@@ -159,14 +159,14 @@ impl Hosts {
         facts.disk = match disk::measure(&host, USUAL_DATA_DIR).await {
             Ok(disk) => disk,
             Err(error) => {
-                tracing::info!(host = %id, %error, "the data disk was not measured");
+                tracing::info!(host = %id, %error, "cannot measure the data disk");
                 None
             }
         };
         facts.packages = match packages::look(&host).await {
             Ok(packages) => packages,
             Err(error) => {
-                tracing::info!(host = %id, %error, "the package manager did not answer");
+                tracing::info!(host = %id, %error, "cannot query the package manager");
                 None
             }
         };

@@ -39,7 +39,7 @@ impl Hosts {
         let row = self.new_ca(new.name, patterns, PublicHalf { line: key.public_key, fingerprint: key.fingerprint });
         let mut tx = self.store.begin().await?;
         if let Some(known) = tx.host_cas().await?.iter().find(|known| same(known, &row)) {
-            let message = format!("This authority is there already, as {}", known.name);
+            let message = format!("This certificate authority already exists as {}", known.name);
             return Err(Problem::field("public_key", message).into());
         }
         insert(&mut tx, permit, &row).await?;
@@ -88,17 +88,18 @@ impl Hosts {
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
         let row = tx.host_cas().await?.into_iter().find(|ca| ca.id == *id);
-        let row = row.ok_or_else(|| CoreError::not_found("host authority", id))?;
+        let row = row.ok_or_else(|| CoreError::not_found("host certificate authority", id))?;
         let mut hosts = tx.hosts().await?;
         hosts.retain(|host| trusted_by(host, id));
         let count = counted(hosts.len() as u64, "host");
         if !hosts.is_empty() && !distrust {
             let title =
-                format!("{} trusted by {}; with `distrust` {count} will wait for a person", are(&hosts), row.name);
+                format!("{} trusted through {}; set `distrust` to remove it anyway, and {count} must then be trusted \
+                 again", are(&hosts), row.name);
             return Err(CoreError::conflict(title));
         }
         if let Some(host) = hosts.iter().find(|host| host.operation.is_some()) {
-            let title = format!("An operation works on {}, which is trusted by {}", host.name, row.name);
+            let title = format!("An operation is using {}, which is trusted through {}", host.name, row.name);
             return Err(CoreError::conflict(title));
         }
         for host in &hosts {
@@ -109,7 +110,7 @@ impl Hosts {
         }
         tx.delete_host_ca(id).await?;
         let draft = AuditDraft::by(permit.actor(), "host_ca.remove", &row.name);
-        draft.detail(&format!("{count} trusted by it")).write(&mut tx, now).await?;
+        draft.detail(&format!("{count} affected")).write(&mut tx, now).await?;
         tx.commit().await?;
         for host in hosts {
             self.no_longer_trusted(host.id).await?;

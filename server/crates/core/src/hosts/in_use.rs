@@ -10,7 +10,7 @@ impl Hosts {
     /// `Conflict`.
     pub(crate) async fn no_drill_runs_on(&self, host: &HostId, name: &str) -> Result<(), CoreError> {
         let runs = self.store.drills_running().await?.iter().any(|drill| drill.host.as_ref() == Some(host));
-        let title = || format!("A restore drill runs on {name}: wait until it has ended, or cancel it");
+        let title = || format!("A restore drill is running on {name}: wait until it ends, or cancel it");
         if runs { Err(CoreError::conflict(title())) } else { Ok(()) }
     }
 
@@ -23,7 +23,7 @@ impl Hosts {
         let planned = |schedule: &Schedule| schedule.given.drill_host.as_ref() == Some(host);
         if self.store.schedules().await?.iter().any(planned) {
             let title =
-                format!("A schedule of snapshots has its drills made on {name}: choose another host there first");
+                format!("A snapshot schedule runs its restore drills on {name}: choose another host in the schedule first");
             return Err(CoreError::conflict(title));
         }
         Ok(())

@@ -93,21 +93,24 @@ pub(super) fn judge(now: &Trust, pasted: &PastedKeys, shown: &Shown) -> Verdict 
 fn warning(pasted: &PastedKeys, shown: &Shown, certified: bool) -> Option<String> {
     if let Some(key) = shown.keys.iter().find(|key| pasted.revoked.contains(key)) {
         return Some(format!(
-            "It offers a key that pasted known_hosts lines revoke. Nothing is sent to it; give it other keys than {}",
+            "The host offers a key that the pasted known_hosts lines revoke. Connections are blocked; replace \
+             the host key {}",
             key.fingerprint
         ));
     }
     if let (Some(offered), Some(first)) = (shown.keys.first(), pasted.keys.first()) {
         let named = pasted.keys.iter().find(|key| key.algorithm == offered.algorithm).unwrap_or(first);
         return Some(format!(
-            "It offers another key than the pasted known_hosts lines name. They name {}: somebody stands between, or the lines are old. Nothing is sent to it until you decide",
+            "The host key does not match the pasted known_hosts lines. Expected {}: the connection may be \
+             intercepted, or the lines are outdated. Connections are blocked until you trust the key",
             named.fingerprint
         ));
     }
     match &shown.certificate {
         Certificate::Bad(why) => Some(why.clone()),
         _ if certified => Some(
-            "It shows no certificate of a trusted authority any more. It was reinstalled, or somebody stands between: nothing is sent to it until you decide"
+            "The host no longer presents a certificate from a trusted authority. The host was reinstalled, or \
+             the connection is intercepted. Connections are blocked until you trust its key"
                 .into(),
         ),
         _ => None,
@@ -166,7 +169,7 @@ mod tests {
         assert_eq!((&found.trust, &found.by), (&pinned("a"), &Some(Voucher::Lines)));
         let other = judge(&NEW, &lines(&["a"], &[]), &plain(&["b"]));
         assert_eq!((&other.trust, other.newly_trusted()), (&waiting("b"), false));
-        assert!(other.warning.is_some_and(|why| why.contains("another key") && why.contains("SHA256:a")));
+        assert!(other.warning.is_some_and(|why| why.contains("does not match") && why.contains("SHA256:a")));
         let reinstalled = Trust::Changed { pinned: vec![key("a")], offered: vec![key("b")] };
         assert_eq!(judge(&reinstalled, &lines(&["b"], &[]), &plain(&["b"])).trust, pinned("b"));
     }

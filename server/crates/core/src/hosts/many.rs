@@ -64,7 +64,7 @@ impl Hosts {
         }
         let meant = wanted.pick(all);
         if meant.is_empty() {
-            return Err(Problem::field("filter", "No host is meant: the filter lets none through").into());
+            return Err(Problem::field("filter", "No hosts match the filter").into());
         }
         Ok(meant)
     }
@@ -98,10 +98,10 @@ impl Hosts {
         drop: &[String],
     ) -> Result<u32, CoreError> {
         if set.iter().chain(drop).all(|word| word.trim().is_empty()) {
-            return Err(Problem::field("set", "Say which labels to set, or which keys to take away").into());
+            return Err(Problem::field("set", "Specify labels to set or label keys to remove").into());
         }
         if let Some(label) = drop.iter().find(|key| key.contains('=')) {
-            return Err(Problem::field("drop", format!("“{label}” is a whole label; its key is enough")).into());
+            return Err(Problem::field("drop", format!("“{label}” includes a value; specify only the label key")).into());
         }
         let mut changes = Vec::new();
         for host in self.wanted_hosts(permit.actor(), wanted).await? {

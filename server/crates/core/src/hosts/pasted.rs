@@ -73,7 +73,7 @@ impl Hosts {
         let mut hosts = Vec::new();
         for row in rows {
             let naming = known.naming(&row.address, row.port).await;
-            let naming = naming.map_err(|error| CoreError::caused("looking for a host in pasted lines", error))?;
+            let naming = naming.map_err(|error| CoreError::caused("cannot search the pasted known_hosts lines", error))?;
             let of =
                 |marker: Marker| naming.iter().filter(move |line| line.marker == marker).map(|line| line.key.clone());
             let by = actor.label();
@@ -90,9 +90,10 @@ impl Hosts {
             authorities.extend(signed().cloned());
         }
         if authorities.is_empty() && hosts.iter().all(says_nothing) {
-            let more = if signed().next().is_some() { ", or have their authorities trusted" } else { "" };
+            let more = if signed().next().is_some() { ", or trust their certificate authorities" } else { "" };
             return Err(wrong(format!(
-                "None of these lines names one of the hosts. They are looked for by the address that the console uses, with the port unless it is 22: paste lines with those{more}"
+                "None of these lines matches a host. Hosts are matched by their registered address, and by \
+                 port unless it is 22. Paste lines for those addresses{more}"
             )));
         }
         Ok(Pasted { hosts, authorities })
@@ -109,7 +110,7 @@ impl Hosts {
         lines: &KnownHostsLines,
     ) -> Result<LinesTaken, CoreError> {
         if lines.known_hosts.trim().is_empty() {
-            return Err(wrong("Paste lines of a known_hosts file"));
+            return Err(wrong("Paste lines from a known_hosts file"));
         }
         let rows = self.store.hosts().await?;
         let pasted = self.read_lines(permit.actor(), lines, &rows).await?;

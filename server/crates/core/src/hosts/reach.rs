@@ -19,9 +19,9 @@ fn words(error: impl std::error::Error) -> String {
 pub(super) fn untrusted(row: &HostSummary) -> Option<&'static str> {
     match &row.trust {
         Trust::Trusted { .. } => None,
-        Trust::Waiting { .. } => Some("its host key is not trusted yet: compare and trust it on its page"),
+        Trust::Waiting { .. } => Some("the host key is not trusted yet: verify and trust it on the host's page"),
         Trust::Changed { .. } => {
-            Some("its host key has changed: nothing is sent to it until a person decides on its page")
+            Some("the host key has changed: connections are blocked until you trust the new key on the host's page")
         }
     }
 }
@@ -30,7 +30,7 @@ impl Hosts {
     /// How to reach a host, if it and every host on the way to it may be reached.
     pub(crate) async fn target(&self, id: &HostId) -> Result<Target, String> {
         let row = self.store.host(id).await.map_err(words)?;
-        let row = row.ok_or_else(|| format!("the host {id} is not registered any more"))?;
+        let row = row.ok_or_else(|| format!("the host {id} is no longer registered"))?;
         let pinned = self.pinned(&row).await?;
         Ok(Target { pinned, ..self.unpinned(row).await? })
     }
@@ -43,7 +43,7 @@ impl Hosts {
         match &row.trust {
             Trust::Trusted { ca: Some(ca), .. } => {
                 let ca = self.store.host_ca(ca).await.map_err(words)?;
-                let ca = ca.ok_or("the authority that signed its host key is not trusted any more")?;
+                let ca = ca.ok_or("the certificate authority that signed the host key is no longer trusted")?;
                 self.certified_by(&row.id, &ca).await
             }
             Trust::Trusted { keys, ca: None } => Ok(keys.iter().map(|key| key.public_key.clone()).collect()),
@@ -74,7 +74,7 @@ impl Hosts {
         // From the one that the console dials.
         for on in jump::way(&hosts, &row).into_iter().rev() {
             let pinned = self.pinned(on).await;
-            let pinned = pinned.map_err(|why| format!("it is reached through {}, and there: {why}", on.name))?;
+            let pinned = pinned.map_err(|why| format!("jump host {}: {why}", on.name))?;
             let next = Target { pinned, via: via.take(), ..self.endpoint(on).await? };
             via = Some(Arc::new(next));
         }

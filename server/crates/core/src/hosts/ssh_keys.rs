@@ -61,12 +61,12 @@ impl Hosts {
                 CoreError::from(Problem::field("passphrase", error.to_string()))
             }
             ImportError::Unreadable { detail } => Problem::field("private_key", detail).into(),
-            ImportError::Local(error) => CoreError::caused("opening a private key", error),
+            ImportError::Local(error) => CoreError::caused("cannot read the private key", error),
         })?;
-        let pem = key.to_pem().map_err(|error| CoreError::caused("writing a private key", error))?;
+        let pem = key.to_pem().map_err(|error| CoreError::caused("cannot encode the private key", error))?;
         let half = key.public_half();
         if let Some(known) = self.store.ssh_keys().await?.into_iter().find(|known| is_of(known, &half.fingerprint)) {
-            return Err(Problem::field("private_key", format!("This key is there already, as {}", known.name)).into());
+            return Err(Problem::field("private_key", format!("This key already exists as {}", known.name)).into());
         }
         let detail = format!("imported {}", half.fingerprint);
         self.keep_ssh_key(permit, new.name, SshKeyKind::Imported(half), Some(&pem), &detail).await
@@ -112,7 +112,7 @@ impl Hosts {
     /// # Errors
     /// `NotFound`; `Conflict` while hosts are entered with it, with their names.
     pub async fn delete_ssh_key(&self, permit: &Permit<act::ManageHosts>, id: &SshKeyId) -> Result<(), CoreError> {
-        let row = self.store.ssh_key(id).await?.ok_or_else(|| CoreError::not_found("ssh key", id))?;
+        let row = self.store.ssh_key(id).await?.ok_or_else(|| CoreError::not_found("SSH key", id))?;
         if row.own_until.is_some() {
             self.no_rotation_runs().await?;
         }
@@ -131,7 +131,7 @@ impl Hosts {
         let Some(id) = &host.key else { return Ok(Login::Console) };
         let words = |error| crate::error::chain(&error);
         let row = self.store.ssh_key(id).await.map_err(words)?;
-        let row = row.ok_or("its SSH key is not kept any more; choose another")?;
+        let row = row.ok_or("the host's SSH key no longer exists; choose another key")?;
         if row.own_until.is_some() {
             return Ok(Login::Console);
         }
@@ -139,7 +139,7 @@ impl Hosts {
             SshKeyKind::Agent(socket) => Ok(Login::Agent(socket.into())),
             SshKeyKind::Imported(_) => {
                 let pem = self.store.private_ssh_key(id).await.map_err(words)?;
-                let pem = pem.ok_or("its SSH key is not kept any more; choose another")?;
+                let pem = pem.ok_or("the host's SSH key no longer exists; choose another key")?;
                 ConsoleKey::from_pem(&pem).map(Login::Key).map_err(|error| error.to_string())
             }
         }
@@ -149,7 +149,7 @@ impl Hosts {
     pub(crate) async fn know_ssh_key(&self, field: &str, id: Option<&SshKeyId>) -> Result<(), CoreError> {
         match id {
             Some(id) if self.store.ssh_key(id).await?.is_none() => {
-                Err(Problem::field(field, "This SSH key is not kept any more; choose another").into())
+                Err(Problem::field(field, "This SSH key no longer exists; choose another key").into())
             }
             _ => Ok(()),
         }

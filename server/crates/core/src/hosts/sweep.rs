@@ -135,7 +135,7 @@ impl Hosts {
             tokio::spawn(async move {
                 let looked = service.look_in_turn(&host).await;
                 if let Err(error) = &looked {
-                    tracing::info!(%host, error = chain(error), "a host was not looked at");
+                    tracing::info!(%host, error = chain(error), "host check failed");
                 }
                 service.looked(run, &host, looked.is_err());
             });

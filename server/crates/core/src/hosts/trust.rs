@@ -41,7 +41,7 @@ impl Hosts {
             }
             let _turn = service.tasks.turn().await;
             if let Err(error) = service.fetch_keys(&id).await {
-                tracing::warn!(host = %id, error = crate::error::chain(&error), "host keys were not fetched");
+                tracing::warn!(host = %id, error = crate::error::chain(&error), "cannot fetch host keys");
             }
         });
     }
@@ -139,7 +139,7 @@ impl Hosts {
                 Some(by_lines().detail(&said))
             }
             (Some(Voucher::Authority(name)), _) => {
-                let said = format!("by a certificate of {name}");
+                let said = format!("by a certificate from {name}");
                 Some(AuditDraft::by_console("host.trust", &row.name).detail(&said))
             }
             (None, Some(warning)) if !pasted.by.is_empty() && !told(warning) => {
@@ -167,7 +167,7 @@ impl Hosts {
     /// What a host's certificate is worth: ssh tries each authority that may vouch for its address.
     pub(super) async fn certificate(&self, row: &HostSummary) -> Certificate {
         self.try_authorities(row).await.unwrap_or_else(|why| {
-            tracing::info!(host = %row.id, why, "a host was not asked for its certificate");
+            tracing::info!(host = %row.id, why, "cannot fetch the host certificate");
             Certificate::Unknown
         })
     }
@@ -182,7 +182,7 @@ impl Hosts {
         for ca in &cas {
             let _ = writeln!(lines, "@cert-authority {} {}", ca.patterns, ca.key.line);
         }
-        let known = KnownHosts::read(&lines).map_err(|_| "an authority cannot be read")?;
+        let known = KnownHosts::read(&lines).map_err(|_| "cannot parse a certificate authority")?;
         // Its port says nothing of whom an authority may vouch for, unless a pattern names it.
         let mut naming = known.naming(&row.address, 22).await.map_err(|error| words(&error))?;
         if row.port != 22 {
@@ -205,8 +205,7 @@ impl Hosts {
     /// Pins the offered keys with these fingerprints; what was pinned before is replaced.
     ///
     /// # Errors
-    /// `Invalid` when a fingerprint is not among the offered ones: the host must be asked again and compared again; or when
-    /// pasted lines revoke one.
+    /// `Invalid` when the host has offered no keys, a fingerprint is not among the offered keys, or pasted lines revoke a key.
     pub async fn trust_host(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -220,15 +219,20 @@ impl Hosts {
             Trust::Waiting { offered } | Trust::Changed { offered, .. } => offered,
             Trust::Trusted { keys, .. } => keys,
         };
+        if offered.is_empty() {
+            let message = "The host has not offered any host keys; check that it is reachable, then fetch its host keys";
+            return Err(Problem::field("fingerprints", message).into());
+        }
         let keys: Vec<HostKey> = offered.iter().filter(|k| fingerprints.contains(&k.fingerprint)).cloned().collect();
         if keys.is_empty() || keys.len() != fingerprints.len() {
-            let message = "The host does not offer exactly these keys any more; fetch them again and compare again";
+            let message =
+                "The fingerprints do not match the offered host keys; fetch the host keys and verify them again";
             return Err(Problem::field("fingerprints", message).into());
         }
         let pasted = tx.pasted_keys(id).await?;
         if let Some(key) = keys.iter().find(|key| pasted.revoked.contains(key)) {
             let message =
-                format!("{} is revoked by pasted known_hosts lines; give the host other keys", key.fingerprint);
+                format!("{} is revoked by the pasted known_hosts lines; replace the host key", key.fingerprint);
             return Err(Problem::field("fingerprints", message).into());
         }
         tx.set_host_trust(id, &Trust::Trusted { keys, ca: None }).await?;

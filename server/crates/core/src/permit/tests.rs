@@ -27,7 +27,7 @@ fn a_token_manages_no_accounts_unless_the_command_line_made_it() {
         let why = refusal(&limited, action, &Scope::Global);
         let allowed = allows(Role::Viewer, action) && action != Action::ManageOwnTokens;
         assert_eq!(why.is_none(), allowed, "{action:?}");
-        assert!(why.is_none_or(|why| why.contains("for some clusters only")), "{action:?}");
+        assert!(why.is_none_or(|why| why.contains("limited to specific clusters")), "{action:?}");
     }
 }
 
@@ -43,15 +43,15 @@ fn a_token_for_some_clusters_hears_the_same_of_another_one_and_of_none() {
     for action in Action::ALL {
         for other in [gone.clone(), ClusterId::from_random([3; 10])] {
             let scope = Scope::Cluster(other);
-            let why = "The token ci is for some clusters only, and this is not one of them";
+            let why = "The token ci is limited to specific clusters, and this cluster is not one of them";
             assert_eq!(refusal(&token, action, &scope).as_deref(), Some(why), "{action:?}");
             assert!(hidden(&token, action, &scope).is_none(), "{action:?}");
         }
     }
     let why = refusal(&token, Action::RunDangerous, &Scope::Cluster(mine.clone())).expect("refused");
-    assert_eq!(why, format!("The role operator in {mine} does not allow this; it takes admin"));
+    assert_eq!(why, format!("The role operator in {mine} does not allow this action; admin is required"));
     let why = refusal(&token, Action::ViewAudit, &Scope::Global).expect("refused");
-    assert_eq!(why, "The token ci is for some clusters only, and this is about the whole console");
+    assert_eq!(why, "The token ci is limited to specific clusters, and this action applies to the entire console");
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_cluster_that_is_not_seen_answers_as_one_that_is_not_there() {
         }
     }
     let why = refusal(&anna, Action::RunGuarded, &Scope::Cluster(narrow.clone())).expect("refused");
-    assert_eq!(why, format!("The role viewer in {narrow} does not allow this; it takes operator"));
+    assert_eq!(why, format!("The role viewer in {narrow} does not allow this action; operator is required"));
     assert!(hidden(&anna, Action::RunGuarded, &Scope::Cluster(narrow)).is_none());
 }
 
@@ -94,9 +94,9 @@ fn a_refusal_by_rules_names_the_range_of_keys_and_not_the_key() {
     let anna = Actor { name: "anna".into(), rights, via: Via::Session, ..Actor::cli() };
     let asked = Scope::Keys(cluster.clone(), b"/other/secret".to_vec());
     let why = refusal(&anna, Action::ReadValues, &asked).expect("refused");
-    assert_eq!(why, "In this cluster the rules of anna let them read values below /app/, /shared/ only");
+    assert_eq!(why, "In this cluster, key rules allow anna to read values only under /app/, /shared/");
     let why = refusal(&anna, Action::WriteKeys, &Scope::Keys(cluster.clone(), b"/app/x".to_vec())).expect("refused");
-    assert_eq!(why, "The rules of anna do not let them write keys in this cluster");
+    assert_eq!(why, "Key rules do not allow anna to write keys in this cluster");
     assert_eq!(refusal(&anna, Action::ReadValues, &Scope::Keys(cluster.clone(), b"/app/x".to_vec())), None);
     assert_eq!(refusal(&anna, Action::ReadValues, &Scope::Cluster(cluster)), None, "somewhere in it");
 }

@@ -47,9 +47,9 @@ pub fn parse(text: &str, moment: Moment) -> Result<HostFacts, String> {
     let one = |key: &'static str| all(key).next().filter(|value| !value.is_empty());
     let yes = |key: &'static str| one(key).is_some();
     if !yes("end") {
-        return Err("it ended too early".into());
+        return Err("the output is truncated".into());
     }
-    let machine = one("machine").ok_or("it names no machine type")?.to_owned();
+    let machine = one("machine").ok_or("the machine type is missing")?.to_owned();
     let wanted: Vec<u16> =
         one("ports").unwrap_or_default().split_whitespace().filter_map(|port| port.parse().ok()).collect();
     let mut ports_in_use: Vec<PortInUse> =
@@ -58,7 +58,7 @@ pub fn parse(text: &str, moment: Moment) -> Result<HostFacts, String> {
     ports_in_use.sort_by_key(|used| (used.port, used.process.is_none()));
     ports_in_use.dedup_by_key(|used| used.port);
     // What is free, and the whole.
-    let unreadable = |key| format!("its {key} is {:?}, which is not a number", one(key).unwrap_or_default());
+    let unreadable = |key| format!("{key} is {:?}, which is not a number", one(key).unwrap_or_default());
     let room = |key, part| {
         one(key).and_then(|text| product(text.split_whitespace().nth(part)?)).map(Wide).ok_or_else(|| unreadable(key))
     };

@@ -48,7 +48,7 @@ async fn sum_of(base: &str, version: Version, arch: Arch) -> Result<String, Remo
     let url = sums_url(base, version);
     let mut body = Vec::new();
     let mut curl = start_curl(curl_command(&url, "30"))?;
-    let mut stdout = curl.stdout.take().ok_or_else(|| download(&url, "curl gave no output"))?;
+    let mut stdout = curl.stdout.take().ok_or_else(|| download(&url, "curl produced no output"))?;
     (&mut stdout).take(1 << 20).read_to_end(&mut body).await.map_err(RemoteError::local("cannot read from curl"))?;
     drop(stdout);
     finish_curl(&url, curl).await?;
@@ -57,7 +57,7 @@ async fn sum_of(base: &str, version: Version, arch: Arch) -> Result<String, Remo
         .into_iter()
         .find(|(file, _)| *file == name)
         .map(|(_, digest)| digest)
-        .ok_or_else(|| download(&url, &format!("it lists no {name}; check the version and the download URL")))
+        .ok_or_else(|| download(&url, &format!("{name} is not listed; check the version and the download URL")))
 }
 
 /// Hosts of one step ask for the same archive at once: the first brings it, the others find it.
@@ -77,7 +77,7 @@ pub async fn fetch_release(
 ) -> Result<Release, RemoteError> {
     let (expected, trust) = fetch_digest(base, version, arch).await?;
     let _others_wait = ONE_AT_A_TIME.lock().await;
-    fs::create_dir_all(cache_dir).await.map_err(RemoteError::local(format!("cannot make {}", cache_dir.display())))?;
+    fs::create_dir_all(cache_dir).await.map_err(RemoteError::local(format!("cannot create {}", cache_dir.display())))?;
     // The digest is part of the name: archives of a mirror and of upstream may differ under one version.
     let path = cache_dir.join(format!("{}-{}.tar.gz", version.archive_stem(arch), &expected[..12]));
     if digest_of(&path).await.as_deref() == Some(expected.as_str()) {
@@ -89,9 +89,9 @@ pub async fn fetch_release(
     if found != expected {
         let _ = fs::remove_file(&part).await;
         let advice = match trust {
-            DigestTrust::Shipped => "Somebody changed it on its way, or upstream replaced it: do not use it",
+            DigestTrust::Shipped => "The archive was modified in transit or replaced upstream: do not use it",
             DigestTrust::Mirror => {
-                "The mirror's SHA256SUMS and its archive do not fit together: have the mirror repaired"
+                "The mirror's archive does not match its SHA256SUMS: repair the mirror"
             }
         };
         return Err(RemoteError::Checksum { url, expected, found, advice });
@@ -113,7 +113,7 @@ async fn receive(
     // A proxy's response to CONNECT also has status 200, and must not be mistaken for the server's.
     curl.args(["--include", "--suppress-connect-headers"]);
     let mut curl = start_curl(curl)?;
-    let mut stdout = curl.stdout.take().ok_or_else(|| download(url, "curl gave no output"))?;
+    let mut stdout = curl.stdout.take().ok_or_else(|| download(url, "curl produced no output"))?;
     let mut head = Head::default();
     let (mut hash, mut done) = (Sha256::new(), 0u64);
     let mut chunk = vec![0u8; 128 << 10];
@@ -134,7 +134,7 @@ async fn receive(
     }
     finish_curl(url, curl).await?;
     if let Some(total) = head.length.filter(|total| *total != done) {
-        return Err(download(url, &format!("the download was cut off after {done} of {total} bytes; try again")));
+        return Err(download(url, &format!("the download was interrupted after {done} of {total} bytes; try again")));
     }
     file.flush().await.map_err(unwritable())?;
     file.sync_all().await.map_err(unwritable())?;
@@ -203,14 +203,14 @@ async fn finish_curl(url: &str, curl: process::Child) -> Result<(), RemoteError>
 /// curl's exit codes in words; its manual lists them.
 fn explain(code: i32, said: &str) -> String {
     let reason = match code {
-        22 if said.contains("404") => "not found there; check the version and the download URL",
-        22 => "the server refused it",
+        22 if said.contains("404") => "not found; check the version and the download URL",
+        22 => "the server rejected the request",
         5 | 6 => "the name does not resolve on the console",
-        7 => "nothing answers there; check the address and the console's network",
-        18 => "the download was cut off; try again",
-        28 => "no answer in time; the console may have no way there",
-        35 | 51 | 53 | 54 | 58 | 59 | 60 | 77 | 83 => "the server's certificate or its TLS is not accepted",
-        52 | 56 => "the connection broke; try again",
+        7 => "cannot connect; check the address and the console's network",
+        18 => "the download was interrupted; try again",
+        28 => "timed out; the server may be unreachable from the console",
+        35 | 51 | 53 | 54 | 58 | 59 | 60 | 77 | 83 => "the TLS handshake or certificate verification failed",
+        52 | 56 => "connection lost; try again",
         _ => "the download failed",
     };
     if said.is_empty() { reason.to_owned() } else { format!("{reason} ({said})") }
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn curls_failures_have_words() {
         assert!(explain(22, "curl: (22) The requested URL returned error: 404").starts_with("not found"));
-        assert!(explain(18, "").contains("cut off"));
+        assert!(explain(18, "").contains("interrupted"));
         assert!(explain(60, "curl: (60) SSL").contains("certificate"));
     }
 

@@ -68,7 +68,7 @@ impl Auth {
         let now = self.clock.now();
         match self.keep_an_admin(tx, &row).await {
             Err(CoreError::Problem(kept)) => {
-                let detail = format!("stays {}: {}", row.role, kept.title);
+                let detail = format!("remains {}: {}", row.role, kept.title);
                 draft.outcome(AuditOutcome::Failed).detail(&detail).write(tx, now).await?;
                 Ok(Ok(row))
             }
@@ -76,7 +76,7 @@ impl Auth {
             Ok(()) => {
                 let auth_epoch = tx.set_user_role(&row.id, role).await?;
                 tx.delete_sessions_of(&row.id).await?;
-                draft.detail(&format!("{} to {role}, by groups of the provider", row.role)).write(tx, now).await?;
+                draft.detail(&format!("{} to {role}, based on the provider's groups", row.role)).write(tx, now).await?;
                 Ok(Ok(UserRow { role, auth_epoch, ..row }))
             }
         }
@@ -85,12 +85,12 @@ impl Auth {
     async fn newcomer(&self, tx: &mut Tx, proved: &Proved, role: Role, source: &str) -> Result<UserRow, CoreError> {
         let subject = Some(&proved.subject).filter(|subject| check_user_name(subject).is_ok());
         let name = proved.names.first().or(subject).ok_or_else(|| {
-            Problem::new(ProblemKind::Forbidden, "The provider gives you no name that a user can have here")
-                .with_detail("An admin has to name another claim for it in the settings of single sign-on.")
+            Problem::new(ProblemKind::Forbidden, "The provider did not return a valid user name")
+                .with_detail("Ask an admin to choose a different name claim in the single sign-on settings.")
         })?;
         if let Some(taken) = tx.user_by_name(name).await? {
-            let title = format!("There is another user {} here, who does not log in as you did", taken.name);
-            let detail = "Nobody is taken for somebody else because of a name. An admin has to delete that user first.";
+            let title = format!("A user named {} already exists and is not linked to your identity", taken.name);
+            let detail = "Accounts are never linked by name. Ask an admin to delete the existing user first.";
             return Err(Problem::new(ProblemKind::Conflict, title).with_detail(detail).into());
         }
         let (row, now) = (self.new_user(name, role, UserState::Active, None), self.clock.now());
@@ -105,17 +105,17 @@ impl Auth {
 
 fn disabled() -> CoreError {
     Problem::new(ProblemKind::Forbidden, "Your account is disabled in this console")
-        .with_detail("An admin of the console can enable it.")
+        .with_detail("Ask an admin to enable your account.")
         .into()
 }
 
 /// Nobody may come in who is in none of the groups; what the provider said of them helps to find out why.
 fn stranger(settings: &OidcSettings, proved: &Proved) -> CoreError {
-    let title = "You are in no group that may use this console";
+    let title = "None of your groups has access to this console";
     let detail = match &proved.groups {
-        None => format!("The provider named no groups: it gave no claim {}.", settings.groups_claim),
-        Some(groups) if groups.is_empty() => "The provider says that you are in no group.".to_owned(),
-        Some(groups) => format!("The provider names {} of yours; none of them has a role here.", groups.len()),
+        None => format!("The provider did not return the groups claim {}.", settings.groups_claim),
+        Some(groups) if groups.is_empty() => "The provider returned an empty list of groups.".to_owned(),
+        Some(groups) => format!("Groups returned by the provider: {}. None is mapped to a role.", groups.len()),
     };
     Problem::new(ProblemKind::Forbidden, title).with_detail(detail).into()
 }

@@ -121,7 +121,7 @@ impl Auth {
         if let Some(actor) = again
             && self.store.identity_of(&actor.user).await?.is_none_or(|known| known.issuer != settings.issuer)
         {
-            return refused(Problem::new(ProblemKind::Conflict, "The provider does not know this account")).await;
+            return refused(Problem::new(ProblemKind::Conflict, "This account is not linked to the provider")).await;
         }
         let provider = match self.provider(&settings).await? {
             Ok(provider) => provider,
@@ -198,8 +198,8 @@ impl Auth {
                 let known = self.store.identity_of(user).await?;
                 let same = |known: &IdentityRow| (&known.issuer, &known.subject) == (&proved.issuer, &proved.subject);
                 if !known.as_ref().is_some_and(same) {
-                    let title = "Somebody else logged in at the provider";
-                    let detail = format!("Log in there as {}.", actor.name);
+                    let title = "A different user logged in at the provider";
+                    let detail = format!("Log in to the provider as {}.", actor.name);
                     return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(detail).into());
                 }
                 if login_time_unavailable {
@@ -236,7 +236,7 @@ impl Auth {
 
     async fn enabled(&self) -> Result<OidcSettings, CoreError> {
         let settings = Some(self.oidc_settings().await?).filter(|settings| settings.enabled);
-        let off = || Problem::new(ProblemKind::NotFound, "There is no single sign-on in this console");
+        let off = || Problem::new(ProblemKind::NotFound, "Single sign-on is not enabled");
         Ok(settings.ok_or_else(off)?)
     }
 
@@ -255,25 +255,25 @@ impl Auth {
 
 /// What an answer is told that no attempt of this browser fits.
 fn lost() -> CoreError {
-    Problem::new(ProblemKind::Forbidden, "This login was not begun here, took too long, or was used already")
-        .with_detail("Begin it anew in this browser.")
+    Problem::new(ProblemKind::Forbidden, "This login has expired, was already used, or was not started in this browser")
+        .with_detail("Log in again from this browser.")
         .into()
 }
 
 /// The provider did not let somebody in (RFC 6749, 4.1.2.1). Its own text is not shown: whoever makes the link writes it.
 fn declined(error: &str) -> Problem {
     match error {
-        "access_denied" => Problem::new(ProblemKind::Forbidden, "The provider did not let you in, or you went back")
-            .with_detail("Log in again, or ask who runs the provider."),
+        "access_denied" => Problem::new(ProblemKind::Forbidden, "The provider denied access, or the login was cancelled")
+            .with_detail("Log in again, or contact the provider's administrator."),
         "temporarily_unavailable" | "server_error" => {
-            Problem::new(ProblemKind::Unreachable, "The provider cannot log anybody in just now")
-                .with_detail("Try again in a while; an admin can log in with a password.")
+            Problem::new(ProblemKind::Unreachable, "The provider is temporarily unavailable")
+                .with_detail("Try again later. Admins can log in with a password.")
         }
         error => {
             let known = error.chars().all(|c| c.is_ascii_lowercase() || c == '_') && error.len() <= 60;
-            let word = if known { error } else { "an error of its own" };
-            Problem::new(ProblemKind::Unreachable, format!("The provider refused to log you in: {word}"))
-                .with_detail("An admin has to compare the settings of single sign-on with those of the provider.")
+            let word = if known { error } else { "unrecognized error code" };
+            Problem::new(ProblemKind::Unreachable, format!("The provider rejected the login: {word}"))
+                .with_detail("Ask an admin to check that the single sign-on settings match the provider's configuration.")
         }
     }
 }

@@ -21,33 +21,34 @@ pub(super) fn check(settings: &OidcSettings) -> Result<(), Problem> {
     if (settings.enabled || !settings.issuer.is_empty()) && !is_issuer(&settings.issuer) {
         at(
             "issuer",
-            "Write the issuer as https://login.example.net/…, without a query (http:// only to this machine itself)",
+            "Enter a URL such as https://login.example.net/…, without a query (http:// is allowed only for \
+             localhost)",
         );
     }
     if settings.enabled && !is_word(&settings.client_id) {
-        at("client_id", "Give the id that the provider has this console under");
+        at("client_id", "Enter the client ID that is registered at the provider");
     }
     if !settings.scopes.iter().all(|scope| is_word(scope)) {
         at("scopes", "Separate scopes with spaces");
     }
     if !is_word(&settings.groups_claim) {
-        at("groups_claim", "Name the claim that lists groups, such as groups");
+        at("groups_claim", "Enter the claim that lists the groups, such as groups");
     }
     if !is_word(&settings.name_claim) {
-        at("name_claim", "Name the claim that holds the user name, such as preferred_username");
+        at("name_claim", "Enter the claim that contains the user name, such as preferred_username");
     }
     if settings.label.trim().is_empty() || settings.label.chars().count() > 60 {
-        at("label", "Give the button a text of at most 60 characters");
+        at("label", "Enter a button label of at most 60 characters");
     }
     if settings.default_role == Some(Role::Admin) {
-        at("default_role", "This would make an admin of everybody whom the provider knows; name a group instead");
+        at("default_role", "The default role cannot be admin, because it applies to every user of the provider; map a group instead");
     }
     if settings.roles.len() > GROUPS_MAX || settings.roles.iter().any(|of| of.group.len() > TEXT_MAX) {
-        at("roles", "At most 200 groups have a role, each with a name of at most 500 bytes");
+        at("roles", "At most 200 groups can be mapped, and a group name can have at most 500 bytes");
     } else if settings.roles.iter().any(|of| of.group.trim() != of.group || of.group.is_empty()) {
-        at("roles", "A group has a name, without spaces around it");
+        at("roles", "A group name must not be empty, or start or end with a space");
     } else if settings.enabled && settings.roles.is_empty() && settings.default_role.is_none() {
-        at("roles", "Nobody could log in: give a group a role, or a role to everybody else");
+        at("roles", "No user could log in: map a group to a role, or set a default role");
     }
     if wrong.is_empty() { Ok(()) } else { Err(Problem::invalid(wrong)) }
 }
@@ -79,15 +80,15 @@ pub(super) fn changes(before: &OidcSettings, after: &OidcSettings, secret: bool)
         }
     };
     told(before.issuer != after.issuer, format!("issuer was {:?}", before.issuer));
-    told(before.client_id != after.client_id, format!("client id {}", after.client_id));
+    told(before.client_id != after.client_id, format!("client ID {}", after.client_id));
     told(secret, "client secret".to_owned());
     told(before.scopes != after.scopes, format!("scopes {}", after.scopes.join(" ")));
-    told(before.groups_claim != after.groups_claim, format!("groups in {}", after.groups_claim));
-    told(before.name_claim != after.name_claim, format!("names in {}", after.name_claim));
+    told(before.groups_claim != after.groups_claim, format!("groups claim {}", after.groups_claim));
+    told(before.name_claim != after.name_claim, format!("name claim {}", after.name_claim));
     let roles = after.roles.iter().map(|of| format!("{}={}", of.group, of.role)).collect::<Vec<_>>().join(" ");
     told(before.roles != after.roles, format!("roles {roles}"));
-    let others = after.default_role.map_or("nobody", Role::as_str);
-    told(before.default_role != after.default_role, format!("everybody else: {others}"));
+    let others = after.default_role.map_or("none", Role::as_str);
+    told(before.default_role != after.default_role, format!("default role: {others}"));
     told(before.label != after.label, "label".to_owned());
     let passwords = if after.passwords == PasswordsFor::Admins { "admins" } else { "everyone" };
     told(before.passwords != after.passwords, format!("passwords for {passwords}"));
@@ -146,7 +147,7 @@ mod tests {
     #[test]
     fn a_row_says_what_changed_and_nothing_of_the_secret() {
         let words = changes(&OidcSettings::default(), &good(), true);
-        assert_eq!(words, "on, issuer was \"\", client id quorate, client secret, roles ops=operator");
+        assert_eq!(words, "on, issuer was \"\", client ID quorate, client secret, roles ops=operator");
         assert_eq!(changes(&good(), &OidcSettings { enabled: false, ..good() }, false), "off");
     }
 }

@@ -30,9 +30,10 @@ impl EnrollmentWindows {
 pub(super) fn second_factor_required(actor: &Actor) -> Problem {
     let advice = match (actor.password, actor.second_factor) {
         (true, _) => "Close this tab and enter your password instead.",
-        (false, true) => "Close this tab and enter a code from your second factor instead.",
+        (false, true) => "Close this tab and enter a two-factor authentication code instead.",
         (false, false) => {
-            "Set up a second factor under Settings → Account within ten minutes, then confirm with a code."
+            "Set up two-factor authentication under Settings → Account within ten minutes, then confirm with a \
+             code."
         }
     };
     let title = "The provider cannot re-authenticate you, because it does not report the login time (auth_time)";

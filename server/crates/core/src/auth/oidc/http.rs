@@ -30,12 +30,12 @@ impl Http {
 
     async fn answer(&self, request: HttpRequest) -> Result<HttpResponse, NoAnswer> {
         let request: reqwest::Request =
-            request.try_into().map_err(|_| NoAnswer("it names an address that is none".to_owned()))?;
+            request.try_into().map_err(|_| NoAnswer("invalid endpoint URL".to_owned()))?;
         let mut answer = self.0.execute(request).await.map_err(|error| NoAnswer(words(&error)))?;
         let mut body = Vec::new();
         while let Some(part) = answer.chunk().await.map_err(|error| NoAnswer(words(&error)))? {
             if body.len() + part.len() > ANSWER_MAX {
-                return Err(NoAnswer("its answer has no end".to_owned()));
+                return Err(NoAnswer("the response is too large".to_owned()));
             }
             body.extend_from_slice(&part);
         }
@@ -57,7 +57,7 @@ impl<'c> AsyncHttpClient<'c> for Http {
 
 fn words(error: &reqwest::Error) -> String {
     if error.is_timeout() {
-        return format!("it did not answer within {} s", PATIENCE.as_secs());
+        return format!("timed out after {} s", PATIENCE.as_secs());
     }
     let cause = innermost(error);
     if error.is_connect() { format!("connecting failed: {cause}") } else { cause.to_string() }

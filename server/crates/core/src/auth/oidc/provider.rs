@@ -136,10 +136,10 @@ impl Provider {
         redirect_uri: &str,
     ) -> Result<Self, Refusal> {
         let http = Http::new()?;
-        let issuer = IssuerUrl::new(settings.issuer.clone()).map_err(|_| Refusal::nonsense("its URL is none"))?;
+        let issuer = IssuerUrl::new(settings.issuer.clone()).map_err(|_| Refusal::nonsense("the issuer URL is invalid"))?;
         let metadata = Metadata::discover_async(issuer, &http).await.map_err(|error| Refusal::discovery(&error))?;
         let redirect = RedirectUrl::new(redirect_uri.to_owned())
-            .map_err(|_| Refusal::nonsense("the console has no URL to come back to"))?;
+            .map_err(|_| Refusal::nonsense("the console's redirect URI is invalid"))?;
         let secret = secret.map(|secret| ClientSecret::new(secret.expose_secret().to_owned()));
         let id = ClientId::new(settings.client_id.clone());
         let client = Relying::from_provider_metadata(metadata.clone(), id, secret).set_redirect_uri(redirect);
@@ -180,7 +180,7 @@ impl Provider {
         match iss {
             Some(iss) if iss == self.metadata.issuer().as_str() => Ok(()),
             None if names_itself != Some(true) => Ok(()),
-            _ => Err(Refusal::token("the answer is not from this provider (iss)")),
+            _ => Err(Refusal::token("the response is from a different issuer (iss)")),
         }
     }
 
@@ -198,10 +198,10 @@ impl Provider {
         expected: &Expected<'_>,
     ) -> Result<Proved, Refusal> {
         let exchange = self.client.exchange_code(AuthorizationCode::new(code.to_owned()));
-        let exchange = exchange.map_err(|_| Refusal::nonsense("its configuration names no token endpoint"))?;
+        let exchange = exchange.map_err(|_| Refusal::nonsense("the discovery document has no token endpoint"))?;
         let exchange = exchange.set_pkce_verifier(PkceCodeVerifier::new(expected.verifier.to_owned()));
         let tokens: Tokens = exchange.request_async(&self.http).await.map_err(|error| Refusal::exchange(&error))?;
-        let token = tokens.id_token().ok_or_else(|| Refusal::nonsense("it gave no ID token"))?;
+        let token = tokens.id_token().ok_or_else(|| Refusal::nonsense("the token response has no ID token"))?;
         let moment = |millis: i64| chrono::DateTime::from_timestamp_millis(millis).unwrap_or_default();
         let (late, early) = (moment(expected.now.0 - LEEWAY_MILLIS), moment(expected.now.0 + LEEWAY_MILLIS));
         let fresh = expected.not_before.map(|at| moment(at.0 - LEEWAY_MILLIS));
@@ -214,16 +214,16 @@ impl Provider {
             .set_other_audience_verifier_fn(|_| true)
             .set_time_fn(move || late)
             .set_issue_time_verifier_fn(move |at| match at > early {
-                true => Err("it is from the future".to_owned()),
+                true => Err("the ID token's issue time is in the future".to_owned()),
                 false => Ok(()),
             })
             .set_auth_time_verifier_fn(move |at| match (fresh, at) {
                 (None, _) => Ok(()),
                 (Some(fresh), Some(at)) if at >= fresh => Ok(()),
-                (Some(_), Some(_)) => Err("the login is an old one".to_owned()),
+                (Some(_), Some(_)) => Err("the login is too old (auth_time)".to_owned()),
                 // The caller does not count this as a re-authentication; see `Proved::login_time_unavailable`.
                 (Some(_), None) if omits_auth_time => Ok(()),
-                (Some(_), None) => Err("the moment of the login is missing (auth_time)".to_owned()),
+                (Some(_), None) => Err("the login time is missing (auth_time)".to_owned()),
             });
         let nonce = Nonce::new(expected.nonce.to_owned());
         let claims = token.claims(&verifier, &nonce).map_err(|error| Refusal::claims(&error))?;
@@ -255,27 +255,27 @@ impl Provider {
     pub(super) async fn tried(&self, settings: &OidcSettings) -> Result<OidcTried, Refusal> {
         let supported = self.metadata.id_token_signing_alg_values_supported();
         if !supported.iter().any(|known| ALGORITHMS.contains(known)) {
-            return Err(Refusal::nonsense("it signs ID tokens in no way that this console takes"));
+            return Err(Refusal::nonsense("none of the ID token signing algorithms is supported"));
         }
         let mut fine =
-            vec![format!("It was found and has {}", counted(self.metadata.jwks().keys().len() as u64, "key"))];
+            vec![format!("Provider found, with {}", counted(self.metadata.jwks().keys().len() as u64, "key"))];
         let mut notes = self.notes(settings);
         let exchange = self.client.exchange_code(AuthorizationCode::new("none".to_owned()));
-        let exchange = exchange.map_err(|_| Refusal::nonsense("its configuration names no token endpoint"))?;
+        let exchange = exchange.map_err(|_| Refusal::nonsense("the discovery document has no token endpoint"))?;
         let exchange = exchange.set_pkce_verifier(PkceCodeVerifier::new("n".repeat(43)));
         match exchange.request_async(&self.http).await {
             Err(Failed::ServerResponse(answer)) => match answer.error() {
-                CoreErrorResponseType::InvalidGrant => fine.push("It knows the client ID and the secret".to_owned()),
+                CoreErrorResponseType::InvalidGrant => fine.push("Client ID and secret accepted".to_owned()),
                 CoreErrorResponseType::InvalidClient | CoreErrorResponseType::UnauthorizedClient => {
                     return Err(Refusal::client());
                 }
                 other => notes.push(format!(
-                    "Whether it knows the client could not be told: it answered {:?}",
+                    "Cannot verify the client credentials: the provider returned {:?}",
                     refusal::short(other.as_ref())
                 )),
             },
             Err(error) => return Err(Refusal::exchange(&error)),
-            Ok(_) => return Err(Refusal::nonsense("it took a code that is none")),
+            Ok(_) => return Err(Refusal::nonsense("the token endpoint accepted an invalid authorization code")),
         }
         let authorization_endpoint = self.metadata.authorization_endpoint().to_string();
         Ok(OidcTried { authorization_endpoint, fine, notes })
@@ -285,22 +285,22 @@ impl Provider {
         let mut notes = Vec::new();
         let proofs = &self.metadata.additional_metadata().code_challenge_methods_supported;
         if proofs.as_ref().is_some_and(|proofs| !proofs.iter().any(|proof| proof == "S256")) {
-            notes.push("It says that it does not check codes by S256 (PKCE)".to_owned());
+            notes.push("The provider does not list the PKCE method S256".to_owned());
         }
         if self.omits_auth_time() {
-            let note = "The provider does not list the claim auth_time, so it cannot re-authenticate users. They need a second \
-                        factor in this console to start dangerous operations.";
+            let note = "The provider does not list the claim auth_time, so it cannot re-authenticate users. They need \
+             two-factor authentication in this console to start dangerous operations.";
             notes.push(note.to_owned());
         }
         if let Some(known) = self.metadata.scopes_supported() {
             let unknown = settings.scopes.iter().filter(|scope| known.iter().all(|known| known.as_str() != **scope));
-            notes.extend(unknown.map(|scope| format!("It does not list the scope {}", refusal::short(scope))));
+            notes.extend(unknown.map(|scope| format!("The provider does not list the scope {}", refusal::short(scope))));
         }
         if let Some(known) = self.metadata.claims_supported() {
             let known: Vec<String> = known.iter().map(|name| name.to_string()).collect();
             let asked = [&settings.groups_claim, &settings.name_claim];
             let unknown = asked.into_iter().filter(|claim| !known.contains(claim));
-            notes.extend(unknown.map(|claim| format!("It does not list the claim {}", refusal::short(claim))));
+            notes.extend(unknown.map(|claim| format!("The provider does not list the claim {}", refusal::short(claim))));
         }
         notes
     }

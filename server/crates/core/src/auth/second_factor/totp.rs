@@ -50,7 +50,7 @@ pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<Enrolment, Cor
     let account = name.replace('@', "%40");
     let uri = format!("otpauth://totp/{ISSUER}:{account}?secret={plain}&issuer={ISSUER}");
     let made = QrCode::with_error_correction_level(uri.as_bytes(), EcLevel::M);
-    let code = made.map_err(|error| CoreError::caused("the picture of a key cannot be made", error))?;
+    let code = made.map_err(|error| CoreError::caused("cannot generate the QR code", error))?;
     let (picture, width) = (path_of(&code), u32::try_from(code.width() + 2 * QUIET).unwrap_or_default());
     Ok(Enrolment { key: in_groups(plain), uri, picture, width })
 }
@@ -79,7 +79,7 @@ fn in_groups(key: &str) -> String {
 }
 
 fn totp(key: &SecretString) -> Result<TOTP, CoreError> {
-    let unreadable = |error: &dyn std::fmt::Display| CoreError::internal(format!("a second factor's key: {error}"));
+    let unreadable = |error: &dyn std::fmt::Display| CoreError::internal(format!("invalid TOTP key: {error}"));
     let bytes = Secret::Encoded(key.expose_secret().to_owned()).to_bytes().map_err(|error| unreadable(&error))?;
     let step = u64::try_from(STEP).unwrap_or_default();
     TOTP::new(Algorithm::SHA1, DIGITS, 0, step, bytes).map_err(|error| unreadable(&error))

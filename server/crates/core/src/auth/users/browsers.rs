@@ -66,7 +66,7 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn vouch(&self, purpose: &str, what: &(impl Serialize + Sync)) -> Result<String, CoreError> {
-        let json = serde_json::to_vec(what).map_err(|error| CoreError::caused("a text cannot be written", error))?;
+        let json = serde_json::to_vec(what).map_err(|error| CoreError::caused("cannot serialize the cookie value", error))?;
         let text = URL_SAFE_NO_PAD.encode(json);
         let signature = self.signer(purpose, &text).await?.finalize().into_bytes();
         Ok(format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature)))
@@ -88,7 +88,7 @@ impl Auth {
     async fn signer(&self, purpose: &str, text: &str) -> Result<Hmac<Sha256>, CoreError> {
         let key = self.login.browsers.get_or_try_init(|| self.browsers_key()).await?;
         let signer = Hmac::<Sha256>::new_from_slice(key.expose_secret().as_bytes());
-        let mut signer = signer.map_err(|error| CoreError::caused("nothing can be signed", error))?;
+        let mut signer = signer.map_err(|error| CoreError::caused("cannot initialize the cookie signer", error))?;
         signer.update(purpose.as_bytes());
         signer.update(b".");
         signer.update(text.as_bytes());

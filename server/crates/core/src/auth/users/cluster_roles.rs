@@ -103,16 +103,16 @@ async fn check(tx: &mut Tx, roles: &[RoleIn], before: &[RoleIn]) -> Result<Resul
     if roles.len() > ROLES_MAX {
         return Ok(Err(Problem::field(
             "roles",
-            format!("A user has a role of its own in at most {ROLES_MAX} clusters"),
+            format!("A user can have at most {ROLES_MAX} cluster roles"),
         )));
     }
     let mut wrong = Vec::new();
     for (at, RoleIn { cluster, .. }) in roles.iter().enumerate() {
         let mut at_cluster = |message: String| wrong.push(FieldError { field: format!("roles.{at}.cluster"), message });
         if roles.iter().take(at).any(|other| other.cluster == *cluster) {
-            at_cluster(format!("The cluster {cluster} stands here twice"));
+            at_cluster(format!("The cluster {cluster} is listed twice"));
         } else if !before.iter().any(|known| known.cluster == *cluster) && tx.cluster(cluster).await?.is_none() {
-            at_cluster(format!("The cluster {cluster} is not in this console"));
+            at_cluster(format!("Cluster {cluster} not found"));
         }
     }
     Ok(if wrong.is_empty() { Ok(()) } else { Err(Problem::invalid(wrong)) })
@@ -121,7 +121,7 @@ async fn check(tx: &mut Tx, roles: &[RoleIn], before: &[RoleIn]) -> Result<Resul
 /// `orders: none, payments: operator`, as rows of the trail say it.
 async fn words(tx: &mut Tx, roles: &[RoleIn]) -> Result<String, CoreError> {
     if roles.is_empty() {
-        return Ok("none: the role in the console counts everywhere".to_owned());
+        return Ok("none: the console role applies to all clusters".to_owned());
     }
     let mut words = Vec::new();
     for of in roles {

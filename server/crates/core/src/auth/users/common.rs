@@ -277,11 +277,11 @@ pub(crate) fn check(name: &str, password: &str) -> Result<(), String> {
     let small = password.to_lowercase();
     let plain: String = small.chars().filter(|c| c.is_alphanumeric()).collect();
     if plain.contains("quorate") {
-        return Err("Leave the name of this console out of the password".into());
+        return Err("The password must not contain the product name".into());
     }
     let own = name.to_lowercase();
     if own.chars().count() >= 3 && small.contains(&own) {
-        return Err("Leave your user name out of the password".into());
+        return Err("The password must not contain your user name".into());
     }
     let read = unleet(&small);
     // Digits and signs at the ends are decoration ("2024!"), those inside stand for letters ("p@ssw0rd").
@@ -293,14 +293,14 @@ pub(crate) fn check(name: &str, password: &str) -> Result<(), String> {
         || bare.iter().any(|word| known(word) || unit_of(word).is_some_and(|unit| WORDS.contains(&unit)));
     if common {
         return Err(
-            "This is one of the passwords that guessers try first; use another, such as four unrelated words".into()
+            "This password is too common; choose another, such as four unrelated words".into()
         );
     }
     if small.chars().collect::<std::collections::HashSet<_>>().len() < 5 || unit_of(&small).is_some() {
-        return Err("This repeats a few characters; use another, such as four unrelated words".into());
+        return Err("This password is too repetitive; choose another, such as four unrelated words".into());
     }
     if is_run(&plain) {
-        return Err("This runs along the keyboard or the alphabet; use another, such as four unrelated words".into());
+        return Err("This password is a keyboard or alphabet sequence; choose another, such as four unrelated words".into());
     }
     Ok(())
 }

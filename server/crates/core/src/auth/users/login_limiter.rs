@@ -56,8 +56,8 @@ impl LoginLimiter {
     pub(crate) async fn pass(&self, source: &str) -> Result<Turn, CoreError> {
         let hash = self.hasher.hash_one(network_of(source));
         let at = usize::try_from(hash % DOORS as u64).unwrap_or_default();
-        let door = self.limiter.get(at).ok_or_else(|| CoreError::internal("there is no such door"))?;
-        let title = "Too many people log in from your network at this moment; try again";
+        let door = self.limiter.get(at).ok_or_else(|| CoreError::internal("login queue index out of range"))?;
+        let title = "Too many concurrent logins from your network; try again";
         door.line_up().await.map_err(|_| Problem::new(ProblemKind::Throttled, title).into())
     }
 }

@@ -40,7 +40,7 @@ impl Passwords {
             argon2()?
                 .hash_password(password.expose_secret().as_bytes(), &salt)
                 .map(|hash| hash.to_string())
-                .map_err(|error| CoreError::internal(format!("a password could not be hashed: {error}")))
+                .map_err(|error| CoreError::internal(format!("cannot hash the password: {error}")))
         })
         .await
     }
@@ -59,7 +59,7 @@ impl Passwords {
         let password = password.clone();
         self.work(turn, move || {
             let parsed = PasswordHash::new(&phc)
-                .map_err(|error| CoreError::internal(format!("a stored password hash cannot be read: {error}")))?;
+                .map_err(|error| CoreError::internal(format!("cannot parse the stored password hash: {error}")))?;
             let right = argon2()?.verify_password(password.expose_secret().as_bytes(), &parsed).is_ok();
             Ok(right && known)
         })
@@ -73,19 +73,19 @@ impl Passwords {
     ) -> Result<T, CoreError> {
         let slots = Arc::clone(if turn.is_some() { &self.for_strangers } else { &self.slots });
         let slot = slots.acquire_owned().await;
-        let slot = slot.map_err(|error| CoreError::caused("hashing has been shut down", error))?;
+        let slot = slot.map_err(|error| CoreError::caused("password hashing has been shut down", error))?;
         let work = move || {
             // Both are held until it is done: whoever hangs up has not made room for the next one.
             let (_turn, _slot) = (turn, slot);
             work()
         };
-        tokio::task::spawn_blocking(work).await.map_err(|error| CoreError::caused("hashing broke off", error))?
+        tokio::task::spawn_blocking(work).await.map_err(|error| CoreError::caused("the password hashing task failed", error))?
     }
 }
 
 fn argon2() -> Result<Argon2<'static>, CoreError> {
     let params = Params::new(MEMORY_KIB, PASSES, 1, None)
-        .map_err(|error| CoreError::internal(format!("argon2 refuses its parameters: {error}")))?;
+        .map_err(|error| CoreError::internal(format!("invalid argon2 parameters: {error}")))?;
     Ok(Argon2::new(Algorithm::Argon2id, Version::V0x13, params))
 }
 

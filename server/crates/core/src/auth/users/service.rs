@@ -42,7 +42,7 @@ pub(super) fn check_person(row: &UserRow) -> Result<(), CoreError> {
     if row.kind.logs_in() {
         return Ok(());
     }
-    let why = format!("{} is a service user: it has no password, and works with its API tokens", row.name);
+    let why = format!("{} is a service account: it has no password and authenticates with API tokens", row.name);
     Err(CoreError::conflict(why))
 }
 

@@ -43,7 +43,7 @@ struct OwnKeys {
 }
 
 fn unreadable(error: RemoteError) -> CoreError {
-    CoreError::caused("the console's SSH key cannot be read", error)
+    CoreError::caused("cannot read the console's SSH key", error)
 }
 
 impl Hosts {
@@ -107,7 +107,7 @@ impl Hosts {
             .find(|row| row.kind == OperationKind::RotateSshKey.name())
         {
             Some(row) => {
-                Err(CoreError::conflict(format!("Operation {} works with this key; wait until it has ended", row.id)))
+                Err(CoreError::conflict(format!("Operation {} is using this key; wait until it ends", row.id)))
             }
             None => Ok(()),
         }
@@ -123,7 +123,7 @@ impl Hosts {
         host: Option<&HostId>,
         work: SshKeyWork,
     ) -> Result<Vec<String>, CoreError> {
-        let on = || host.ok_or_else(|| CoreError::internal("this is work on a host"));
+        let on = || host.ok_or_else(|| CoreError::internal("this step requires a host"));
         let said = match work {
             SshKeyWork::Renew => self.renew_key(by).await?,
             SshKeyWork::Return => self.return_key(by).await?,
@@ -142,7 +142,7 @@ impl Hosts {
         if tx.setting::<Renewed>(RENEWED).await?.is_some_and(|renewed| renewed.by == *by) {
             tx.rollback().await?;
             self.offer_own_keys().await?;
-            return Ok("the new key was made before".into());
+            return Ok("the new key was already generated".into());
         }
         let pem = tx.sealed_setting(SSH_KEY).await?.ok_or_else(|| CoreError::internal("the console has no SSH key"))?;
         let old = ConsoleKey::from_pem(&pem).map_err(unreadable)?;
@@ -161,7 +161,7 @@ impl Hosts {
         self.draft(by, "ssh_key.renew", OBJECT).await?.detail(&said).write(&mut tx, now).await?;
         tx.commit().await?;
         self.offer_own_keys().await?;
-        Ok(format!("the console's own key is {said}"))
+        Ok(format!("the console's key is now {said}"))
     }
 
     async fn return_key(&self, by: &OperationId) -> Result<String, CoreError> {
@@ -172,9 +172,9 @@ impl Hosts {
         let Some(Renewed { before, .. }) = renewed else {
             tx.rollback().await?;
             self.offer_own_keys().await?;
-            return Ok("the key before is the console's own already".into());
+            return Ok("the previous key is already the console's key".into());
         };
-        let gone = || CoreError::internal("the SSH key before is not kept any more");
+        let gone = || CoreError::internal("the previous SSH key no longer exists");
         let old_pem = self.store.private_ssh_key(&before).await?.ok_or_else(gone)?;
         let old = ConsoleKey::from_pem(&old_pem).map_err(unreadable)?;
         let pem = tx.sealed_setting(SSH_KEY).await?.ok_or_else(gone)?;
@@ -198,7 +198,7 @@ impl Hosts {
         draft.detail(&said).write(&mut tx, now).await?;
         tx.commit().await?;
         self.offer_own_keys().await?;
-        Ok(format!("the console's own key is {said}"))
+        Ok(format!("the console's key is now {said}"))
     }
 
     /// Keeps a key that is not the console's own any more.
@@ -234,11 +234,12 @@ impl Hosts {
             if left.is_empty() {
                 tx.delete_ssh_key(&row.id).await?;
                 draft.clone().detail(&row.name).write(&mut tx, now).await?;
-                said.push(format!("forgotten: {}", row.name));
+                said.push(format!("deleted: {}", row.name));
                 forgotten.push(row.kind);
             } else {
                 let names = left.join(", ");
-                said.push(format!("{names}: still with the key before. Once reached, finish under Settings, SSH keys"));
+                said.push(format!("{names}: still using the previous key. When reachable, finish the rotation under Settings, \
+                 SSH keys"));
             }
         }
         tx.delete_setting(RENEWED).await?;
@@ -262,18 +263,18 @@ impl Hosts {
     ) -> Result<String, CoreError> {
         let _turn = TURNS.acquire().await;
         let own = self.own_keys().await?;
-        let Some(host) = self.store.host(id).await? else { return Ok("it is not registered any more".into()) };
+        let Some(host) = self.store.host(id).await? else { return Ok("skipped: the host is no longer registered".into()) };
         let known = host.key.as_ref().map(|key| own.before.iter().find(|(before, _)| before == key));
         // The one that it has, or else the newest.
         let (of_before, noted) = match (known, own.before.first()) {
-            (Some(None), _) => return Ok("it is entered with a key of its own by now, and was left alone".into()),
+            (Some(None), _) => return Ok("skipped: the host now uses a different SSH key".into()),
             (Some(Some((id, key))), _) | (None, Some((id, key))) => (Some(key), Some(id)),
             (None, None) => (None, None),
         };
-        let Some(of_before) = of_before else { return Ok("it has the console's key, and there is no other".into()) };
+        let Some(of_before) = of_before else { return Ok("the host already has the console's only key".into()) };
         let target = match self.target(id).await {
             Ok(target) => target,
-            Err(why) => return Ok(format!("left as it is: {why}")),
+            Err(why) => return Ok(format!("left unchanged: {why}")),
         };
         let keys = login::Keys {
             present: &own.present,
@@ -284,19 +285,19 @@ impl Hosts {
             if error.key_changed() {
                 self.look_again(id);
             }
-            return Ok(format!("left as it is: {}", error.beside(&host.name)));
+            return Ok(format!("left unchanged: {}", error.beside(&host.name)));
         }
         match (lets_in, which) {
-            (true, WhichKey::Present) => Ok("the new key opens its login".into()),
-            (false, WhichKey::Present) => Ok("the new key is out, and the one before opens its login".into()),
+            (true, WhichKey::Present) => Ok("login with the new key works".into()),
+            (false, WhichKey::Present) => Ok("the new key was removed, and login with the previous key works".into()),
             (true, WhichKey::Before) => {
-                self.note_key(by, &host, noted, "It knows the console's SSH key of before again").await?;
-                Ok("the key before opens its login again".into())
+                self.note_key(by, &host, noted, "The console's previous SSH key was restored").await?;
+                Ok("login with the previous key works again".into())
             }
             (false, WhichKey::Before) => {
-                self.note_key(by, &host, None, "It knows the console's new SSH key, and the one before no more")
+                self.note_key(by, &host, None, "The console's new SSH key replaced the previous key")
                     .await?;
-                Ok("the key before opens nothing any more".into())
+                Ok("the previous key is no longer accepted".into())
             }
         }
     }

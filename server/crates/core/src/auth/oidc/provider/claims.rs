@@ -44,10 +44,10 @@ impl Proved {
     ) -> Result<Self, Refusal> {
         let subject = claims.subject().to_string();
         if subject.is_empty() || subject.len() > SUBJECT_MAX {
-            return Err(Refusal::token("it does not say whom it means (sub)"));
+            return Err(Refusal::token("the ID token has no valid subject (sub)"));
         }
         if claims.authorized_party().is_some_and(|party| party.as_str() != settings.client_id) {
-            return Err(Refusal::token("it was given to another client (azp)"));
+            return Err(Refusal::token("the ID token was issued to a different client (azp)"));
         }
         let shared = claims.audiences().iter().any(|audience| audience.as_str() != settings.client_id);
         if shared && claims.authorized_party().is_none() {
@@ -56,7 +56,7 @@ impl Proved {
         let all = serde_json::to_value(claims).unwrap_or_default();
         let early = all.get("nbf").and_then(Value::as_i64).is_some_and(|from| from > (now.0 + LEEWAY_MILLIS) / 1000);
         if early {
-            return Err(Refusal::token("it is not valid yet; compare the clocks of the provider and of this console"));
+            return Err(Refusal::token("the ID token is not valid yet; check the clocks of the provider and the console"));
         }
         let mut proved =
             Self { issuer: issuer.to_owned(), subject, names: Vec::new(), groups: None, login_time_unavailable: false };

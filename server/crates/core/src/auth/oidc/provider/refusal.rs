@@ -19,7 +19,7 @@ pub(crate) struct Refusal {
 }
 
 /// What is usually to be done.
-const SETTINGS: &str = "An admin has to correct the settings of single sign-on.";
+const SETTINGS: &str = "Ask an admin to correct the single sign-on settings.";
 
 impl Refusal {
     fn new(field: &'static str, kind: ProblemKind, title: impl Into<String>, detail: impl Into<String>) -> Self {
@@ -28,50 +28,51 @@ impl Refusal {
 
     /// Nobody answers.
     pub(in super::super) fn unreachable(why: &str) -> Self {
-        let title = format!("The provider cannot be reached: {}", short(why));
+        let title = format!("Cannot reach the provider: {}", short(why));
         Self::new(
             "issuer",
             ProblemKind::Unreachable,
             title,
-            "Try again in a while; an admin can log in with a password.",
+            "Try again later. Admins can log in with a password.",
         )
     }
 
     /// Something answers that is no provider, or a broken one.
     pub(super) fn nonsense(why: &str) -> Self {
-        let title = format!("The provider does not answer as one of OpenID Connect: {}", short(why));
+        let title = format!("The provider is not a valid OpenID Connect provider: {}", short(why));
         Self::new("issuer", ProblemKind::Unreachable, title, SETTINGS)
     }
 
     /// It does not take this console.
     pub(super) fn client() -> Self {
-        let title = "The provider does not take this console: its client id or client secret is not right";
+        let title = "The provider rejected the client ID or client secret";
         Self::new("client_secret", ProblemKind::Unreachable, title, SETTINGS)
     }
 
     /// What it vouches for does not hold.
     pub(super) fn token(why: &str) -> Self {
-        let title = format!("What the provider vouches for is not valid: {}", short(why));
-        Self::new("issuer", ProblemKind::Forbidden, title, "Log in again; if it stays so, tell an admin.")
+        let title = format!("Cannot verify the provider's response: {}", short(why));
+        Self::new("issuer", ProblemKind::Forbidden, title, "Log in again. If the error persists, contact an admin.")
     }
 
     pub(super) fn discovery(error: &DiscoveryError<NoAnswer>) -> Self {
         match error {
             DiscoveryError::Request(error) => Self::unreachable(&error.to_string()),
             DiscoveryError::Response(status, ..) if status.is_redirection() => {
-                Self::nonsense("it sends elsewhere; write the issuer as it names itself")
+                Self::nonsense("the discovery request was redirected; enter the issuer exactly as the provider publishes it")
             }
             DiscoveryError::Response(status, ..) if !status.is_success() => {
-                Self::nonsense(&format!("asked for its configuration or its keys it answers {}", status.as_u16()))
+                Self::nonsense(&format!("the request for the discovery document or signing keys returned HTTP {}", status.as_u16()))
             }
-            DiscoveryError::Response(..) => Self::nonsense("its answer is no JSON"),
+            DiscoveryError::Response(..) => Self::nonsense("the response is not JSON"),
             DiscoveryError::Parse(error) => {
-                Self::nonsense(&format!("its configuration cannot be read at {}", error.path()))
+                Self::nonsense(&format!("cannot parse the discovery document at {}", error.path()))
             }
             DiscoveryError::Validation(_) => {
-                Self::nonsense("it names itself otherwise; write the issuer exactly as there, to the last slash")
+                Self::nonsense("issuer mismatch; enter the issuer exactly as the provider publishes it, including any \
+                 trailing slash")
             }
-            _ => Self::nonsense("its configuration cannot be read"),
+            _ => Self::nonsense("cannot parse the discovery document"),
         }
     }
 
@@ -80,11 +81,11 @@ impl Refusal {
             RequestTokenError::Request(error) => Self::unreachable(&error.to_string()),
             RequestTokenError::ServerResponse(answer) => match answer.error() {
                 CoreErrorResponseType::InvalidClient | CoreErrorResponseType::UnauthorizedClient => Self::client(),
-                CoreErrorResponseType::InvalidGrant => Self::token("it does not know this login (any more)"),
-                other => Self::nonsense(&format!("for the code it answers {}", other.as_ref())),
+                CoreErrorResponseType::InvalidGrant => Self::token("the authorization code is invalid or has expired"),
+                other => Self::nonsense(&format!("the token endpoint returned {}", other.as_ref())),
             },
             RequestTokenError::Parse(..) | RequestTokenError::Other(_) => {
-                Self::nonsense("what it gives for the code cannot be read")
+                Self::nonsense("cannot parse the token response")
             }
         }
     }
@@ -92,24 +93,25 @@ impl Refusal {
     pub(super) fn claims(error: &ClaimsVerificationError) -> Self {
         use ClaimsVerificationError as E;
         Self::token(match error {
-            E::Expired(_) => "its times are wrong; compare the clocks of the provider and of this console",
-            E::InvalidAudience(_) => "it is meant for another client (aud)",
-            E::InvalidIssuer(_) => "it is another one's (iss)",
-            E::InvalidNonce(_) => "it belongs to another login (nonce)",
+            E::Expired(_) => "the ID token has expired or has an invalid issue time; check the clocks of the provider and the \
+             console",
+            E::InvalidAudience(_) => "the ID token is for a different audience (aud)",
+            E::InvalidIssuer(_) => "the ID token is from a different issuer (iss)",
+            E::InvalidNonce(_) => "the ID token belongs to a different login (nonce)",
             E::InvalidAuthTime(why) => why.as_str(),
-            E::SignatureVerification(_) => "its signature is not by a key of the provider",
-            _ => "it cannot be read",
+            E::SignatureVerification(_) => "the ID token's signature does not match any of the provider's keys",
+            _ => "cannot parse the ID token",
         })
     }
 
     pub(super) fn user_info(error: &UserInfoError<NoAnswer>) -> Self {
         match error {
             UserInfoError::Request(error) => Self::unreachable(&error.to_string()),
-            UserInfoError::ClaimsVerification(_) => Self::token("its user info is about somebody else"),
+            UserInfoError::ClaimsVerification(_) => Self::token("the user info belongs to a different subject"),
             UserInfoError::Response(status, ..) => {
-                Self::nonsense(&format!("for user info it answers {}", status.as_u16()))
+                Self::nonsense(&format!("the user info endpoint returned HTTP {}", status.as_u16()))
             }
-            _ => Self::nonsense("its user info cannot be read"),
+            _ => Self::nonsense("cannot parse the user info response"),
         }
     }
 

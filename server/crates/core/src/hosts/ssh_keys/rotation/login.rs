@@ -10,8 +10,8 @@ use quorate_remote::{ConsoleKey, HostPool, RemoteError, Target};
 use std::slice;
 
 /// What is said of a login that lost both keys.
-const LOST: &str = "somebody else changed ~/.ssh/authorized_keys in the same moment, and the key that stays was gone from it. It is there \
-                    again, without options: see what else is missing";
+const LOST: &str = "~/.ssh/authorized_keys was modified concurrently, and the console's remaining key was lost. The key was added \
+ again, without options: check the file for other missing entries";
 
 /// The console's own keys, as one host needs them.
 pub(super) struct Keys<'a> {
@@ -83,7 +83,8 @@ async fn shut_out(
             Err(RemoteError::AuthRefused { .. }) => {}
             Err(error) => return Err(error),
             Ok(()) => {
-                let what = "the key that is to go opens it still, by another file than ~/.ssh/authorized_keys: take it out there";
+                let what = "the key to be removed is still authorized by a file other than ~/.ssh/authorized_keys: remove \
+                 it from that file";
                 return Err(taken.err().unwrap_or_else(|| RemoteError::Invalid { what: what.into() }));
             }
         }

@@ -68,10 +68,10 @@ async fn a_new_key_leaves_each_host_with_the_one_that_it_knows_until_it_is_gone(
     }
 
     let said = work(&console, Some(&known.id), SshKeyWork::LetIn(WhichKey::Present)).await;
-    assert!(said.starts_with("left as it is: "), "{said}");
+    assert!(said.starts_with("left unchanged: "), "{said}");
     work(&console, Some(&known.id), SshKeyWork::ShutOut(WhichKey::Before)).await;
     let said = work(&console, None, SshKeyWork::Forget).await;
-    assert!(said.starts_with("known, waiting: still with the key before"), "{said}");
+    assert!(said.starts_with("known, waiting: still using the previous key"), "{said}");
     let row = console.store.host(&known.id).await.expect("read").expect("there");
     let kept = console.hosts.key_to_note(&row, None).await.expect("read");
     assert_eq!(kept.as_ref(), Some(&before[0].id), "the console's own means both");
@@ -86,7 +86,7 @@ async fn a_new_key_leaves_each_host_with_the_one_that_it_knows_until_it_is_gone(
         tx.delete_host(&host.id).await.expect("forgotten");
     }
     tx.commit().await.expect("commits");
-    assert!(work(&console, None, SshKeyWork::Forget).await.starts_with("forgotten: "));
+    assert!(work(&console, None, SshKeyWork::Forget).await.starts_with("deleted: "));
     assert!(console.hosts.ssh_keys_before().await.expect("read").is_empty());
     console.stop().await;
 }
@@ -141,7 +141,7 @@ async fn a_host_whose_connection_breaks_is_tried_again_before_it_is_left() {
     });
     let let_in = SshKeyWork::LetIn(WhichKey::Present);
     let said = console.hosts.ssh_key_work(&by, Some(&busy.id), let_in).await.expect("done").join("\n");
-    assert!(said.starts_with("left as it is: "), "{said}");
+    assert!(said.starts_with("left unchanged: "), "{said}");
     assert_eq!(came.load(Ordering::Relaxed), TRIES, "{said}");
     console.stop().await;
 }
