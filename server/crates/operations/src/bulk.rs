@@ -93,7 +93,7 @@ impl Planner {
             let problem = match self.client(cluster, member).await {
                 Ok(client) => match client.status(probe).await {
                     Err(error) if error.is_silence() => error.to_string(),
-                    Ok(status) if status.is_learner => "it is a learner".into(),
+                    Ok(status) if status.is_learner => "member is a learner".into(),
                     Ok(status) if status.status.leader.is_none() => {
                         leaderless.get_or_insert(client);
                         continue;
@@ -104,7 +104,7 @@ impl Planner {
             };
             problems.push(format!("{}: {problem}", member.name));
         }
-        leaderless.ok_or_else(|| format!("no member of {} answers ({})", cluster.name, problems.join("; ")))
+        leaderless.ok_or_else(|| format!("no member of {} is reachable ({})", cluster.name, problems.join("; ")))
     }
 
     /// What lies below `prefix` at `revision`, or now. Where only what is `unchanged` since counts, that revision may be compacted away.
@@ -209,10 +209,10 @@ impl Forecast {
     pub fn checks(&self) -> Vec<Check> {
         let part = of_the_first(self.looked, self.records);
         let counts = [
-            (self.adds, "are made"),
-            (self.changes, "are replaced"),
-            (self.same, "have their value already"),
-            (self.stay, "stay as they are"),
+            (self.adds, "to create"),
+            (self.changes, "to overwrite"),
+            (self.same, "already up to date"),
+            (self.stay, "to skip"),
         ];
         let words: Vec<String> = counts
             .into_iter()
@@ -221,16 +221,16 @@ impl Forecast {
             .collect();
         let idle = self.adds + self.changes == 0 && self.looked >= self.records;
         let verdict = if idle { Verdict::Fail } else { Verdict::Pass };
-        let answer = if words.is_empty() { "there are none".to_owned() } else { format!("{part}{}", words.join(", ")) };
-        let mut checks = vec![Check::new("keys", "", verdict, answer, "There is nothing to do")];
+        let answer = if words.is_empty() { "no keys".to_owned() } else { format!("{part}{}", words.join(", ")) };
+        let mut checks = vec![Check::new("keys", "", verdict, answer, "No keys would change")];
         if let Some(words) = &self.unfit {
-            let advice = "Remove or rename the key, then plan again";
+            let advice = "Remove or rename the key, then review the plan again";
             checks.push(Check::new("fit", "", Verdict::Fail, words.clone(), advice));
         }
         if let Some(reason) = &self.oversized {
             checks.push(Check::new("size", "", Verdict::Warn, reason.clone(), bulk::OVERSIZED_ADVICE));
         }
-        checks.extend(sample(&self.sample, self.adds + self.changes, "are made or replaced"));
+        checks.extend(sample(&self.sample, self.adds + self.changes, "keys to create or overwrite"));
         checks
     }
 }
@@ -240,8 +240,8 @@ impl Below {
     pub fn checks(&self) -> Vec<Check> {
         let answer = format!("{} at revision {}; {}", thousands(self.keys), self.revision, self.weight());
         let verdict = if self.keys == 0 { Verdict::Fail } else { Verdict::Pass };
-        let mut checks = vec![Check::new("keys", "", verdict, answer, "There is nothing to do")];
-        checks.extend(sample(&self.sample, self.keys, "are there"));
+        let mut checks = vec![Check::new("keys", "", verdict, answer, "No keys would change")];
+        checks.extend(sample(&self.sample, self.keys, "matching keys"));
         checks
     }
 
@@ -249,7 +249,7 @@ impl Below {
     pub fn weight(&self) -> String {
         let part = of_the_first(self.looked, self.keys);
         let leases = match self.leases {
-            0 => "no lease".to_owned(),
+            0 => "no leases".to_owned(),
             1 => "1 lease".to_owned(),
             many => format!("{} leases", thousands(many as u64)),
         };
@@ -267,12 +267,12 @@ fn unfit_words(record: &Record, number: u64, why: &str) -> String {
 /// The first names, a line each: a name may hold any sign but the end of a line, which is written as an escape.
 fn sample(names: &[Key], all: u64, words: &str) -> Option<Check> {
     let lines: Vec<String> = names.iter().map(|name| format!("\n{name}")).collect();
-    let head = format!("{} of the {} that {words}:", lines.len(), thousands(all));
+    let head = format!("{} of {} {words}:", lines.len(), thousands(all));
     (!names.is_empty()).then(|| Check::new("sample", "", Verdict::Pass, head + &lines.concat(), ""))
 }
 
 fn of_the_first(looked: u64, all: u64) -> String {
-    if looked < all { format!("of the first {}: ", thousands(looked)) } else { String::new() }
+    if looked < all { format!("in the first {}: ", thousands(looked)) } else { String::new() }
 }
 
 /// Bytes as a person reads them.
@@ -302,7 +302,7 @@ impl<'a> Records<'a> {
         let (source, count) = match from {
             Origin::File(id) => {
                 let kept = planner.inventory.key_file(id).await?;
-                let kept = kept.ok_or_else(|| format!("the file {id} is not kept any more"))?;
+                let kept = kept.ok_or_else(|| format!("file {id} is no longer available"))?;
                 (Source::File { id, next: 0, parts: kept.parts }, kept.file.keys.0)
             }
             Origin::Range(cluster, prefix, revision, to) => {
@@ -372,7 +372,7 @@ pub(crate) fn not_seen(why: &str) -> Check {
         "",
         Verdict::Fail,
         why,
-        "Bring a member back, or choose a revision that is not compacted; plan again",
+        "Bring a member back online, or choose a revision that is not compacted. Then review the plan again",
     )
 }
 
@@ -383,7 +383,7 @@ pub(crate) fn seconds(keys: u64) -> u32 {
 
 /// The keys that a plan is about, in words.
 pub(crate) fn what(keys: u64, prefix: &Key) -> String {
-    format!("{} of {}", thousands(keys), below(prefix))
+    format!("{} ({} in total)", below(prefix), thousands(keys))
 }
 
 #[cfg(test)]
@@ -398,7 +398,7 @@ mod tests {
         assert_eq!(verdict(&Forecast { adds: 1, ..same.clone() }), Verdict::Pass);
         let cut = Forecast { records: 9, ..same };
         assert_eq!(verdict(&cut), Verdict::Pass, "nobody looked at the rest");
-        assert!(cut.checks()[0].answer.starts_with("of the first 5: "), "{:?}", cut.checks());
+        assert!(cut.checks()[0].answer.starts_with("in the first 5: "), "{:?}", cut.checks());
     }
 
     #[test]
@@ -413,7 +413,7 @@ mod tests {
         };
         let answers: Vec<String> = found.checks().into_iter().map(|check| check.answer).collect();
         let keys = "2 at revision 7; 20 MiB of keys and values, 1 lease attached";
-        assert_eq!(answers, [keys, "2 of the 2 that are there:\n/a\n\\xff"]);
+        assert_eq!(answers, [keys, "2 of 2 matching keys:\n/a\n\\xff"]);
         assert_eq!(Below::default().checks()[0].verdict, Verdict::Fail);
     }
 }

@@ -194,8 +194,8 @@ impl Inspection {
             None => Some(Drift { what: what.into(), ..missing(path) }),
             Some(text) if text != wanted => Some(Drift {
                 what: what.into(),
-                found: "other text".into(),
-                expected: "the guide's".into(),
+                found: "modified content".into(),
+                expected: "default content".into(),
                 repairable: true,
             }),
             Some(_) => None,
@@ -226,7 +226,7 @@ fn differs(text: Option<&str>, wanted: &str) -> Option<String> {
 
 async fn read(planner: &Planner, scene: &PlanningContext, seat: &Seat) -> Found {
     let Some(host) = &seat.connection else {
-        let problem = seat.reached.clone().err().unwrap_or_else(|| "its host was not reached".into());
+        let problem = seat.reached.clone().err().unwrap_or_else(|| "host unreachable".into());
         return Found { facts: None, ownership: BTreeMap::new(), foreign: None, problem };
     };
     let known = seat.record.as_ref().map(|r| r.data_dir.as_str()).filter(|dir| !dir.is_empty());

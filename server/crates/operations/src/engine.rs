@@ -42,7 +42,7 @@ mod suite;
 /// How long the engine waits before it asks a store again that cannot write just now.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
 /// What the log says of a step that was cut short by a cancel.
-const WITHIN: &str = "stopped within a step, as somebody asked";
+const WITHIN: &str = "cancelled during a step";
 
 /// The engine. Clones share one state.
 #[derive(Clone)]
@@ -218,13 +218,13 @@ impl Engine {
                 // One that cannot even be laid to rest must not keep the console from starting.
                 Recover::Rest(id, why) => {
                     if let Err(error) = self.rest(id, why).await {
-                        tracing::error!(operation = %id, %error, "an operation was left as it is");
+                        tracing::error!(operation = %id, %error, "cannot pause operation");
                     }
                 }
             }
         }
         if let Err(error) = self.resume_soaks().await {
-            tracing::warn!(%error, "soaks were not taken up again");
+            tracing::warn!(%error, "cannot resume post-operation health checks");
         }
         Ok(decided.len())
     }
@@ -262,7 +262,7 @@ impl Engine {
                     Ok(Pass::Rests) => break,
                     Err(error) => {
                         // Without a log there must be no effect: wait until the store can write again.
-                        tracing::error!(operation = %id, %error, "operation waits for the store");
+                        tracing::error!(operation = %id, %error, "database error; operation will retry");
                         tokio::time::sleep(STORE_PAUSE).await;
                     }
                 }
@@ -295,7 +295,7 @@ impl Engine {
                 let step = progress.next_step().unwrap_or(0);
                 // An ended console may have left the step in the middle.
                 let begun = progress.steps.get(step) == Some(&StepState::Running);
-                self.log(id, step, LogKind::Cancelled, if begun { WITHIN } else { "stopped at a step boundary" })
+                self.log(id, step, LogKind::Cancelled, if begun { WITHIN } else { "cancelled between steps" })
                     .await?;
                 Ok(Pass::Rests)
             }
@@ -417,8 +417,9 @@ pub(crate) fn runnable(row: &OperationRow) -> Result<Plan, String> {
     if !kinds::is_known(&row.kind, row.kind_version) {
         let (version, kind) = (row.kind_version, &row.kind);
         return Err(format!(
-            "This console does not know version {version} of {kind}: hand it over, and use its runbook"
+            "This console does not support version {version} of {kind}. Choose Finish manually and use the \
+             runbook"
         ));
     }
-    parse_plan(row).map_err(|error| format!("{error}: hand it over"))
+    parse_plan(row).map_err(|error| format!("{error}. Choose Finish manually"))
 }

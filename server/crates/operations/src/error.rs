@@ -9,10 +9,10 @@ use quorate_store::StoreError;
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
     /// The parameters are not right; messages belong at fields.
-    #[error("the parameters are not valid")]
+    #[error("invalid parameters")]
     Invalid(Vec<FieldError>),
     /// The parameters are not of the kind's shape.
-    #[error("the parameters do not have the shape of this operation: {0}")]
+    #[error("invalid parameters for this operation: {0}")]
     Shape(String),
     /// The store failed.
     #[error(transparent)]
@@ -30,7 +30,7 @@ impl PlanError {
 #[derive(Debug, thiserror::Error)]
 pub enum OperationError {
     /// A command ended with an unexpected status.
-    #[error("{stderr} (`{command}` ended with status {status})")]
+    #[error("{stderr} (`{command}` exited with status {status})")]
     Command {
         /// The command line, as shown in the plan.
         command: String,
@@ -56,7 +56,7 @@ pub enum OperationError {
         why: String,
     },
     /// A condition did not come true in time.
-    #[error("waited {seconds} s: {last}")]
+    #[error("timed out after {seconds} s: {last}")]
     Waited {
         /// How long.
         seconds: u32,
@@ -67,10 +67,11 @@ pub enum OperationError {
     #[error("{0}")]
     Verify(String),
     /// Somebody cancelled, and the step could stop halfway.
-    #[error("it was stopped, because somebody cancelled")]
+    #[error("cancelled by a user")]
     Cancelled,
     /// A job vanished without a result (its host restarted).
-    #[error("{host}: the job was cut off and left no result; retry looks first and runs it again if needed")]
+    #[error("{host}: the job was interrupted and left no result. Retry checks the current state and reruns the job if \
+     needed")]
     JobLost {
         /// Name.
         host: String,
@@ -82,7 +83,7 @@ pub enum OperationError {
     #[error("{0}")]
     NotNow(String),
     /// There is no such operation.
-    #[error("there is no operation {0}")]
+    #[error("operation {0} not found")]
     NotFound(OperationId),
 }
 

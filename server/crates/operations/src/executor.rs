@@ -130,7 +130,7 @@ impl StepExecutor {
         loop {
             match self.run_once(place, work).await {
                 Err(error) if error.transient() && tried < TRIES => {
-                    self.say(place, format!("{error}; trying again"));
+                    self.say(place, format!("{error}; retrying"));
                     tokio::time::sleep(pause_after(tried)).await;
                     tried += 1;
                 }
@@ -143,7 +143,7 @@ impl StepExecutor {
     pub async fn diagnose(&self, place: &Place, commands: &[Run]) {
         for run in commands {
             if let Err(error) = self.command(place, run).await {
-                self.say(place, format!("no diagnosis: {error}"));
+                self.say(place, format!("cannot collect diagnostics: {error}"));
             }
         }
     }
@@ -153,7 +153,7 @@ impl StepExecutor {
         if let Some(condition) = unless
             && self.holds(place, condition).await?.is_ok()
         {
-            self.say(place, format!("already so: {}", render::condition_words(condition)));
+            self.say(place, format!("skipped, because {}", render::condition_words(condition)));
             for (number, action) in actions.iter().enumerate() {
                 self.drop_ended_job(place, &action.effect, number).await?;
             }
@@ -167,7 +167,7 @@ impl StepExecutor {
             if let Some(condition) = &action.unless
                 && self.holds(place, condition).await?.is_ok()
             {
-                self.say(place, format!("already so: {}", render::condition_words(condition)));
+                self.say(place, format!("skipped, because {}", render::condition_words(condition)));
                 self.drop_ended_job(place, &action.effect, number).await?;
                 continue;
             }
@@ -203,12 +203,12 @@ impl StepExecutor {
                     releases::fetch_release(base_url, *version, *arch, &cache, &mut |_| {}).await.map_err(wrap)?;
                 if release.sha256 != *sha256 {
                     let why =
-                        format!("the archive's SHA-256 is {}, the plan wants {sha256}: review again", release.sha256);
+                        format!("archive checksum mismatch: SHA-256 is {}, expected {sha256}. Review the plan again", release.sha256);
                     return Err(OperationError::Verify(why));
                 }
                 let to = PushTo { path, owner: "root", group: "root", mode: 0o600 };
                 host.push_file(&release.path, &to, PUSH_DEADLINE, &mut |_| {}).await.map_err(wrap)?;
-                self.say(place, format!("pushed {}.tar.gz to {path}", version.archive_stem(*arch)));
+                self.say(place, format!("uploaded {}.tar.gz to {path}", version.archive_stem(*arch)));
                 Ok(())
             }
             Effect::Guard { condition, otherwise } => match self.holds(place, condition).await? {
@@ -249,20 +249,20 @@ impl StepExecutor {
             // Of a host, whatever became of the cluster.
             return inventory.close_host_task(part).await;
         }
-        let id = self.task.cluster.as_ref().ok_or("no cluster id")?;
+        let id = self.task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
         match effect {
             Effect::RegisterCluster(new) => {
                 inventory.register_cluster(id, new).await?;
-                self.say(place, format!("{} is under management", new.name));
+                self.say(place, format!("added {} to the console", new.name));
             }
             Effect::ForgetCluster { name } => {
                 inventory.forget_cluster(id).await?;
-                self.say(place, format!("{name} is not under management any more"));
+                self.say(place, format!("removed {name} from the console"));
             }
             Effect::UpdateCluster(update) => inventory.update_cluster(id, update).await?,
             Effect::LeaveHostTask(part) => {
                 inventory.leave_host_task(&self.task.operation, id, part).await?;
-                self.say(place, format!("should {} be away, the rest is done once it is back", part.host_name));
+                self.say(place, format!("if {} is unreachable, the console finishes the cleanup when the host is back online", part.host_name));
             }
             _ => {}
         }
@@ -273,7 +273,7 @@ impl StepExecutor {
         match place {
             Place::Host { id, name } => Ok((name.clone(), self.planner.connect(id, name).await?)),
             Place::Cluster { .. } | Place::Console => {
-                Err(OperationError::Inventory { host: place.name().to_owned(), why: "this is no host".into() })
+                Err(OperationError::Inventory { host: place.name().to_owned(), why: "not a host".into() })
             }
         }
     }
@@ -323,7 +323,7 @@ impl StepExecutor {
         Ok(if output.status == 0 && printed.contains(wanted) {
             Ok(())
         } else {
-            Err(format!("{} ended with status {}", shell::line(argv), output.status))
+            Err(format!("{} exited with status {}", shell::line(argv), output.status))
         })
     }
 
@@ -371,7 +371,7 @@ fn accept(run: &Run, command: String, status: i32, printed: &str) -> Result<(), 
     }
     let lines: Vec<&str> = printed.lines().collect();
     let tail = lines[lines.len().saturating_sub(5)..].join(" / ");
-    let printed = if tail.is_empty() { "it printed nothing".to_owned() } else { tail };
+    let printed = if tail.is_empty() { "no output".to_owned() } else { tail };
     let stderr = match failure::why(&run.argv, status, &printed) {
         Some(why) => format!("{why}. {printed}"),
         None => printed,

@@ -64,7 +64,7 @@ pub(crate) fn catch_up_step(target: &ClusterTarget, who: &crate::effect::MemberR
     let condition = Condition::CaughtUp { cluster: target.clone(), member: who.clone(), entries: CAUGHT_UP_ENTRIES };
     let wait = Effect::Wait { condition, deadline_seconds: CATCH_UP_SECONDS };
     let part = Part { actions: vec![wait.into()], undo: Vec::new() };
-    let title = format!("{} gets the log", who.name);
+    let title = format!("Wait for {} to catch up", who.name);
     Step::of(format!("catch_up_{}", who.name), title, vec![Lane::at(target.place(), part)])
 }
 
@@ -75,10 +75,11 @@ pub(crate) fn restart_is_an_outage(scene: &PlanningContext, new: usize) -> bool 
 
 /// What the rules say to a restart of a member; an outage that is declared by typing the name is a warning.
 pub(crate) fn restart_ruling(scene: &PlanningContext, seat: &Seat) -> Check {
-    let mut ruling = scene.ruling(&seat.name(), &Change::Restart(seat.listed.id), "Bring the others back first");
+    let mut ruling = scene.ruling(&seat.name(), &Change::Restart(seat.listed.id), "Bring the other members back online first");
     if restart_is_an_outage(scene, 0) && ruling.verdict == Verdict::Fail {
         ruling.verdict = Verdict::Warn;
-        ruling.advice = "This stops writes until it is back; choose a quiet moment, or add members first".into();
+        ruling.advice = "Writes are unavailable until the member is back online. Choose a time with low traffic, or add \
+         members first".into();
     }
     ruling
 }
@@ -107,7 +108,8 @@ pub(crate) fn before_restart(target: &ClusterTarget, seat: &Seat, outage: bool) 
     if !outage || !votes(seat) {
         let guard = Effect::Guard {
             condition: Condition::CanStop { cluster: target.clone(), member: who },
-            otherwise: "stopping it now would stop writes: wait until the others are healthy, then retry".into(),
+            otherwise: "stopping this member now would cause quorum loss. Wait until the other members are healthy, then \
+             retry".into(),
         };
         actions.push(guard.into());
     }
@@ -134,7 +136,7 @@ pub(crate) fn verify_step(target: &ClusterTarget, down: &[String], learners: &[S
         key: format!("quorate/canary/{token}"),
     };
     let part = Part { actions: vec![agree(target, down), canary.into()], undo: Vec::new() };
-    let title = "All members agree; a canary is written and read through every voter";
+    let title = "Wait for a leader, then write a test key and read it from every voting member";
     Step::of("verify", title, vec![Lane::at(target.place(), part)])
 }
 
@@ -147,6 +149,7 @@ pub(crate) fn votes(seat: &Seat) -> bool {
 pub(crate) fn promotion_mark(scene: &PlanningContext) -> Option<String> {
     let version = scene.version();
     version.forgets_promotions().then(|| {
-        format!("etcd {version} does not write a promotion where 3.6 looks for it: go to 3.5.32 or later before 3.6")
+        format!("etcd {version} does not persist a promotion in the store that 3.6 reads. Upgrade to 3.5.32 or later \
+         before you upgrade to 3.6")
     })
 }

@@ -90,7 +90,7 @@ impl Planner {
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
         let via = match (cluster.reach, &member.host) {
             (Reach::Direct, _) if !member.loopback => Via::Direct,
-            (_, None) => return Err("the console knows no host for it to go through".into()),
+            (_, None) => return Err("no registered host for the SSH tunnel".into()),
             (_, Some(host)) => {
                 let host = self.connect(host, &member.name).await.map_err(|e| e.to_string())?;
                 let (address, port) = split_url(&member.client_url)?;
@@ -179,7 +179,7 @@ impl Planner {
 
     async fn client_in_time(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
         let way = timeout(WAY, self.client(cluster, member)).await;
-        way.unwrap_or_else(|_| Err(format!("no way to its host within {} s", WAY.as_secs())))
+        way.unwrap_or_else(|_| Err(format!("connection to the host timed out after {} s", WAY.as_secs())))
     }
 
     /// The state of a learner where etcd asks for users: it logs nobody in, so another member does, whichever is first.
@@ -192,7 +192,7 @@ impl Planner {
         let others = cluster.members.iter().filter(|other| other.peer_url != member.peer_url);
         let asked: Vec<_> = others.map(|voter| Box::pin(self.ask_by(cluster, voter, learner))).collect();
         if asked.is_empty() {
-            return Err("it is a learner, which logs nobody in, and no voter is known".into());
+            return Err("a learner cannot authenticate clients, and no voting member is known".into());
         }
         select_ok(asked).await.map(|(status, _)| status)
     }
@@ -211,8 +211,8 @@ impl Planner {
     async fn ask_stranger(&self, cluster: &ClusterTarget, listed: &ListedMember) -> Answer {
         let why = match (cluster.reach, listed.client_urls.first()) {
             (Reach::Direct, Some(_)) => return self.ask(cluster, &stranger(listed)).await,
-            (_, None) => "it has not started yet",
-            (Reach::Ssh, _) => "the console knows no host for it to go through",
+            (_, None) => "member not started yet",
+            (Reach::Ssh, _) => "no registered host for the SSH tunnel",
         };
         Answer { wrong_password: false, status: Err(why.into()), list: Err(why.into()) }
     }
@@ -263,7 +263,7 @@ fn agreed(cluster: &ClusterTarget, answers: &[Answer]) -> Result<MemberList, Unc
     let Some((first, list)) = lists.next() else {
         let why = cluster.members.iter().zip(answers).filter_map(|(m, a)| Some((m, a.list.as_ref().err()?)));
         let why: Vec<String> = why.map(|(m, why)| format!("{}: {why}", m.name)).collect();
-        let message = format!("No member confirms who is in the cluster, so nothing is changed ({})", why.join("; "));
+        let message = format!("No member can confirm the member list, so no changes are possible ({})", why.join("; "));
         // etcd checks a password only after a linearizable read.
         return Err(Unconfirmed { message, has_quorum: answers.iter().any(|answer| answer.wrong_password) });
     };
@@ -271,7 +271,8 @@ fn agreed(cluster: &ClusterTarget, answers: &[Answer]) -> Result<MemberList, Unc
         None => Ok(list.clone()),
         Some((other, _)) => Err(Unconfirmed {
             message: format!(
-                "{} and {} do not agree on who is in the cluster; wait until they do, and look at their clocks and logs if they do not",
+                "{} and {} report different member lists. Wait for them to agree; if they do not, check their \
+                 clocks and logs",
                 first.name, other.name
             ),
             has_quorum: true,
@@ -398,7 +399,7 @@ mod tests {
         let two = list(vec![listed(1, false), listed(2, false)]);
         let differ = [with(Ok(two.clone())), with(Ok(list(vec![listed(1, false)])))];
         let why = agreed(&cluster, &differ).expect_err("differ");
-        assert!(why.message.contains("m1 and m2 do not agree") && why.has_quorum, "{why:?}");
+        assert!(why.message.contains("m1 and m2 report different member lists") && why.has_quorum, "{why:?}");
         let one = [with(Err("no route to the host")), with(Ok(two.clone()))];
         assert_eq!(agreed(&cluster, &one).as_ref(), Ok(&two));
         let none = [with(Err("a")), with(Err("b"))];

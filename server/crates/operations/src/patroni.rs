@@ -45,7 +45,7 @@ impl Planner {
                 .await
                 .map_err(|error| error.to_string())
         };
-        timeout(DEADLINE, ask).await.unwrap_or_else(|_| Err(format!("{} does not answer", member.name)))
+        timeout(DEADLINE, ask).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name)))
     }
 
     /// Adds to `plan` what Patroni makes of it.
@@ -53,7 +53,7 @@ impl Planner {
         let Some(cluster) = &plan.cluster else { return };
         match self.patroni(cluster).await {
             Ok(scopes) => plan.warnings.extend(patroni::warnings(&scopes, kinds::gap(kind, plan))),
-            Err(error) => tracing::debug!(%cluster, %error, "it is not known whether Patroni uses the cluster"),
+            Err(error) => tracing::debug!(%cluster, %error, "cannot determine whether Patroni uses the cluster"),
         }
     }
 }

@@ -28,7 +28,7 @@ pub(crate) async fn hosts_of(planner: &Planner, members: &[InstallMember]) -> Re
     let mut hosts = Vec::new();
     for (i, member) in members.iter().enumerate() {
         let host = planner.inventory.host(&member.host).await?;
-        let missing = || PlanError::field(format!("members.{i}.host"), format!("There is no host {}", member.host));
+        let missing = || PlanError::field(format!("members.{i}.host"), format!("Host {} not found", member.host));
         hosts.push(host.ok_or_else(missing)?);
     }
     Ok(hosts)
@@ -57,8 +57,9 @@ pub(crate) fn same_machine(hosts: &[HostSummary]) -> Vec<Check> {
     for (i, one) in hosts.iter().enumerate() {
         for other in hosts[i + 1..].iter().filter(|other| keys(other).iter().any(|key| keys(one).contains(key))) {
             let subject = format!("{} and {}", one.name, other.name);
-            let advice = "Choose one of them if they are one machine; give each its own host keys if one is a clone";
-            found.push(Check::new("own_machine", subject, Verdict::Fail, "they show one host key", advice));
+            let advice = "If both hosts are the same machine, choose only one. If one is a clone, generate new SSH host \
+             keys for it";
+            found.push(Check::new("own_machine", subject, Verdict::Fail, "both hosts have the same host key", advice));
         }
     }
     found

@@ -59,9 +59,9 @@ impl Planner {
         let majority = match self.try_observe(&responding).await {
             Ok(seen) => {
                 let healthy = seen.roster.members.iter().filter(|member| member.healthy).count();
-                Some(format!("a majority of {} answers: {healthy} of {}", cluster.name, seen.roster.members.len()))
+                Some(format!("{} has quorum: {healthy} of {} members are healthy", cluster.name, seen.roster.members.len()))
             }
-            Err(why) => why.has_quorum.then(|| format!("a majority answers all the same: {}", why.message)),
+            Err(why) => why.has_quorum.then(|| format!("a majority of the members is still responding: {}", why.message)),
         };
         QuorumProbe { majority, members }
     }

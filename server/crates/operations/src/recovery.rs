@@ -36,7 +36,8 @@ pub fn plan(rows: &[Unfinished], known: impl Fn(&str, u32) -> bool) -> Vec<Recov
                 Recover::Rest(
                     row.id.clone(),
                     format!(
-                        "This console does not know version {} of {}; use its runbook, or start the console that made it",
+                        "This console does not support version {} of {}. Use the runbook, or start the console \
+                         version that created the operation",
                         row.kind_version, row.kind
                     ),
                 )

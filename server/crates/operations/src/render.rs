@@ -71,23 +71,23 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::PushArchive { version, arch, sha256, path, .. } => EffectView::Run {
             host,
             command: format!(
-                "# the console pushes {}.tar.gz (SHA-256 {sha256}) to {path}",
+                "# the console uploads {}.tar.gz (SHA-256 {sha256}) to {path}",
                 version.archive_stem(*arch)
             ),
             unless,
         },
         Effect::Guard { condition, otherwise } => EffectView::Record {
-            what: format!("goes on only if {}; otherwise: {otherwise}", condition_words(condition)),
+            what: format!("continue only if {}; otherwise: {otherwise}", condition_words(condition)),
         },
         Effect::ForgetCluster { name } => {
-            EffectView::Record { what: format!("the console takes {name} out of its inventory") }
+            EffectView::Record { what: format!("remove {name} from the console") }
         }
         Effect::Wait { condition, deadline_seconds } => {
             EffectView::Wait { condition: condition_words(condition), deadline_seconds: *deadline_seconds }
         }
         Effect::Canary { cluster, key } => EffectView::Etcd {
             call: format!(
-                "put {key}, get it linearizably through each of {}, del {key}",
+                "put {key}, get it with a linearizable read from each of {}, del {key}",
                 cluster.members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ")
             ),
         },
@@ -104,15 +104,16 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::UpdateCluster(update) => EffectView::Record { what: update.summary() },
         Effect::LeaveHostTask(part) => EffectView::Record {
             what: format!(
-                "should {} be away, the console stops and disables etcd there and sets {}/member aside once it is back",
+                "if {} is unreachable, stop and disable etcd and move {}/member aside when the host is back \
+                 online",
                 part.host_name, part.data_dir
             ),
         },
         Effect::CloseHostTask(part) => {
-            EffectView::Record { what: format!("nothing of {} is left to be done on {}", part.member, part.host_name) }
+            EffectView::Record { what: format!("close the cleanup task for {} on {}", part.member, part.host_name) }
         }
         Effect::RegisterCluster(new) => {
-            EffectView::Record { what: format!("the console takes {} under management and watches it", new.name) }
+            EffectView::Record { what: format!("add {} to the console and start monitoring it", new.name) }
         }
     }
 }
@@ -120,23 +121,23 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
 fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
     match work {
         SnapshotWork::Save { member, .. } => {
-            EffectView::Etcd { call: format!("snapshot save of {member} into the console's default vault") }
+            EffectView::Etcd { call: format!("snapshot save from {member} to the default backup storage") }
         }
         SnapshotWork::Fetch(snapshot) => {
-            EffectView::Record { what: format!("the console reads {} out of its vault", snapshot.name) }
+            EffectView::Record { what: format!("fetch {} from backup storage", snapshot.name) }
         }
         SnapshotWork::Bring { snapshot, path } => EffectView::Run {
             host,
-            command: format!("# the console pushes {} (SHA-256 {}) to {path}", snapshot.name, snapshot.sha256),
+            command: format!("# the console uploads {} (SHA-256 {}) to {path}", snapshot.name, snapshot.sha256),
             unless: String::new(),
         },
         SnapshotWork::Carry { from_name, source, path, .. } => EffectView::Run {
             host,
-            command: format!("# the console carries {source} from {from_name} to {path}"),
+            command: format!("# the console copies {source} from {from_name} to {path}"),
             unless: String::new(),
         },
         SnapshotWork::Release(snapshot) => {
-            EffectView::Record { what: format!("the console removes its own copy of {}", snapshot.name) }
+            EffectView::Record { what: format!("delete the console's temporary copy of {}", snapshot.name) }
         }
     }
 }
@@ -147,30 +148,30 @@ pub fn condition_words(condition: &Condition) -> String {
         Condition::Succeeds { argv } => format!("{} succeeds", shell::line(argv)),
         Condition::Prints { argv, text } => format!("{} prints “{}”", shell::line(argv), text.trim()),
         Condition::MembersAgree { cluster, down } if down.is_empty() => match cluster.members.len() {
-            1 => format!("the only member of {} answers and leads", cluster.name),
-            all => format!("all {all} members of {} answer and agree on one leader", cluster.name),
+            1 => format!("the only member of {} is healthy and is the leader", cluster.name),
+            all => format!("all {all} members of {} are healthy and agree on a leader", cluster.name),
         },
         Condition::MembersAgree { cluster, down } => format!(
-            "the {} members of {} are as planned, and all but {} answer and agree on one leader",
+            "the {} members of {} match the plan, and all except {} are healthy and agree on a leader",
             cluster.members.len(),
             cluster.name,
             down.join(", ")
         ),
         Condition::CaughtUp { member, entries, .. } => {
-            format!("{} has nine tenths of the leader's log and is at most {entries} entries behind", member.name)
+            format!("{} has at least 90% of the leader's log and is at most {entries} entries behind", member.name)
         }
         Condition::ContentIs { member, content, .. } => {
             format!(
-                "{member} has exactly the {} of the snapshot (digest {:.12}…)",
+                "{member} has exactly the {} of the snapshot (checksum {:.12}…)",
                 counted(content.keys.0, "live key"),
                 content.digest
             )
         }
         Condition::NoQuorum { cluster, .. } => {
-            format!("no majority of the {} members of {} answers", cluster.members.len(), cluster.name)
+            format!("the {} members of {} have no quorum", cluster.members.len(), cluster.name)
         }
-        Condition::Leads { member, .. } => format!("{} leads", member.name),
-        Condition::CanStop { member, .. } => format!("the others keep quorum while {} is down", member.name),
+        Condition::Leads { member, .. } => format!("{} is the leader", member.name),
+        Condition::CanStop { member, .. } => format!("the other members keep quorum while {} is down", member.name),
     }
 }
 

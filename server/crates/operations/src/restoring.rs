@@ -30,7 +30,7 @@ pub(crate) const LOG_BYTES: u64 = 128 << 20;
 /// There is none, at the field `snapshot`; or the store failed.
 pub(crate) async fn snapshot(planner: &Planner, id: &SnapshotId) -> Result<Snapshot, PlanError> {
     let found = planner.inventory.snapshot(id).await?;
-    found.ok_or_else(|| PlanError::field("snapshot", format!("There is no snapshot {id}")))
+    found.ok_or_else(|| PlanError::field("snapshot", format!("Snapshot {id} not found")))
 }
 
 /// Fills in by how many revisions to go on above `taken`, where that is to be reckoned. `live` is where the cluster is now, as far
@@ -66,33 +66,34 @@ pub(crate) async fn fill_in_bump(
 pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
     let name = &snapshot.name;
     let good = match snapshot.unusable() {
-        None => Check::new("snapshot", name, Verdict::Pass, format!("whole, {} bytes", snapshot.bytes), ""),
-        Some(why) => Check::new("snapshot", name, Verdict::Fail, why, "Mend that, or choose another one"),
+        None => Check::new("snapshot", name, Verdict::Pass, format!("intact, {} bytes", snapshot.bytes), ""),
+        Some(why) => Check::new("snapshot", name, Verdict::Fail, why, "Fix this problem, or choose another snapshot"),
     };
     let seal = match snapshot.sealed_by_etcd {
-        Some(true) => Check::new("etcd_digest", name, Verdict::Pass, "etcd's own digest was right", ""),
+        Some(true) => Check::new("etcd_digest", name, Verdict::Pass, "etcd checksum is valid", ""),
         Some(false) => {
-            Check::new("etcd_digest", name, Verdict::Fail, "etcd's own digest is wrong", "Choose another one")
+            Check::new("etcd_digest", name, Verdict::Fail, "etcd checksum mismatch", "Choose another snapshot")
         }
         None => Check::new(
             "etcd_digest",
             name,
             Verdict::Warn,
-            "it has no digest of etcd's own, as a copied database has none",
-            "Only the console's digest says that it is as it was brought",
+            "no etcd checksum, which is normal for a copied database file",
+            "Only the console's checksum confirms that the file is unchanged since it was stored",
         ),
     };
     let content = match &snapshot.content {
         Some(content) => {
             let known = counted(content.keys.0, "live key");
-            Check::new("content", name, Verdict::Pass, format!("what is in it is known: {known}"), "")
+            Check::new("content", name, Verdict::Pass, format!("verified: {known}"), "")
         }
         None => Check::new(
             "content",
             name,
             Verdict::Warn,
-            "nobody went through what is in it",
-            "After the restore only agreement is checked; check its content first to have each key held against it",
+            "content not verified",
+            "After the restore, the console checks only that the members agree on a leader. Verify the \
+             snapshot first to have every key compared",
         ),
     };
     let v2 = snapshot.omits_v2_data.then(|| v2_check(name, "the snapshot does not contain the cluster's v2 keys"));
@@ -111,7 +112,7 @@ pub(crate) fn too_new(snapshot: &Snapshot, etcd: Version) -> Option<String> {
 }
 
 fn which(snapshot: &Snapshot, etcd: Version) -> String {
-    format!("the snapshot is of etcd {}, here is {etcd}", snapshot.etcd().unwrap_or_default())
+    format!("snapshot is from etcd {}; target version is {etcd}", snapshot.etcd().unwrap_or_default())
 }
 
 /// Whether etcd of this version reads the snapshot.
@@ -119,22 +120,23 @@ pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, b
     let newer = snapshot.version.filter(|taken| *taken > etcd);
     let (verdict, answer, advice) = match (snapshot.version, newer) {
         _ if too_new(snapshot, etcd).is_some() => {
-            (Verdict::Fail, which(snapshot, etcd), "Install a version that is not older than the snapshot")
+            (Verdict::Fail, which(snapshot, etcd), "Install the snapshot's etcd version or a later one")
         }
         _ if etcd < Version::FIRST_WITH_BUMP && bump != Bump::Not => (
             Verdict::Fail,
-            format!("etcd {etcd} cannot raise revisions; from {} on it can", Version::FIRST_WITH_BUMP),
-            "Restore without raising them, and restart everything that watches keys",
+            format!("etcd {etcd} does not support a revision bump; {} or later is required", Version::FIRST_WITH_BUMP),
+            "Restore without a revision bump, and restart all clients that watch keys",
         ),
         (_, Some(_)) => (
             Verdict::Warn,
             which(snapshot, etcd),
-            "Patches of one minor version read each other's data; what they mend is missing here",
+            "Patch releases of the same minor version can read each other's data, but the target version lacks \
+             later fixes",
         ),
         (None, None) => (
             Verdict::Warn,
-            format!("nobody knows which etcd the snapshot is of; here is {etcd}"),
-            "A snapshot of a newer minor version does not start",
+            format!("the snapshot's etcd version is unknown; target version is {etcd}"),
+            "etcd cannot start from a snapshot of a newer minor version",
         ),
         (Some(_), None) => (Verdict::Pass, which(snapshot, etcd), ""),
     };
@@ -150,7 +152,7 @@ pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: Option<u64>) 
 /// Whether the data directory has `needed` bytes free.
 pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> Check {
     let (verdict, answer) = space(needed, free, "the data directory");
-    Check::new("disk", subject, verdict, answer, "Free disk space: the old data is kept beside the restored data")
+    Check::new("disk", subject, verdict, answer, "Free some disk space: the existing data is kept next to the restored data")
 }
 
 /// Whether a host has room for so many bytes where they lie before root puts them beside the data.
@@ -163,23 +165,23 @@ pub(crate) fn staging_check(subject: &str, bytes: u64, free: Option<u64>) -> Che
 fn space(needed: u64, free: Option<u64>, place: &str) -> (Verdict, String) {
     let needed_mib = needed.div_ceil(1 << 20);
     let Some(free) = free else {
-        return (Verdict::Warn, format!("could not measure the free space in {place}; {needed_mib} MiB needed"));
+        return (Verdict::Warn, format!("cannot measure the free space in {place}; {needed_mib} MiB needed"));
     };
     let verdict = if free >= needed { Verdict::Pass } else { Verdict::Fail };
-    (verdict, format!("{} MiB free in {place}, {needed_mib} needed", free >> 20))
+    (verdict, format!("{} MiB free in {place}, {needed_mib} MiB needed", free >> 20))
 }
 
 /// How revisions go on, and why, in words.
 pub(crate) fn bump_words(bump: Bump) -> String {
     match bump.number() {
         Some(number) => format!(
-            "Revisions go on {} above the snapshot's, and all before that is marked as compacted: so no watch or cache \
-             takes an old revision for a new one, and everything that watches reads anew. The number is what can have been \
-             written since the snapshot, and more.",
+            "The revision is bumped by {} above the snapshot's revision, and all earlier revisions are marked \
+             as compacted. Watchers and caches must resynchronize, so they cannot mistake an old revision for \
+             a new one. The bump exceeds the number of revisions that can have been written since the snapshot.",
             thousands(number.0)
         ),
-        None => "Revisions go on at the snapshot's: whoever watches keys (Kubernetes, Patroni, caches) must be restarted, or \
-                 it misses changes without a word."
+        None => "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
+         keys (Kubernetes, Patroni, caches), or they will silently miss changes."
             .to_owned(),
     }
 }
@@ -199,8 +201,8 @@ pub(crate) fn loss_words(snapshot: &Snapshot, live: Option<Wide>) -> String {
 /// What becomes of etcd's own users, in words; none where the cluster wants nothing from its clients.
 pub(crate) fn users_words(record: &ClusterRecord) -> Option<String> {
     record.access.as_ref().map(|_| {
-        "Users of etcd, their roles and passwords come back as they were in the snapshot. If the console's own login is refused then, set \
-         its password on a member's host, and retry."
+        "etcd users, roles and passwords revert to their state in the snapshot. If etcd then rejects the \
+         console's login, reset that user's password on a member's host and retry."
             .to_owned()
     })
 }
@@ -271,7 +273,7 @@ pub(crate) mod tests {
         let brought = |minor| Snapshot { version: Some(Version::new(3, minor, 0)), ..sample() };
         let check = version_check("lab1", &brought(6), Version::new(3, 5, 30), bump);
         let told = (check.verdict, check.answer.as_str());
-        assert_eq!(told, (Verdict::Fail, "the snapshot is of etcd 3.6, here is 3.5.30"));
+        assert_eq!(told, (Verdict::Fail, "snapshot is from etcd 3.6; target version is 3.5.30"));
         assert_eq!(version_check("lab1", &brought(5), Version::new(3, 5, 16), bump).verdict, Verdict::Pass);
     }
 
@@ -283,7 +285,7 @@ pub(crate) mod tests {
         assert_eq!(verdicts(&cut)[0], Verdict::Fail);
         let locked = Snapshot { encrypted: true, locked: true, ..sample() };
         let refused = Snapshot { refused: true, problem: "etcd does not start with it".into(), ..sample() };
-        for (snapshot, why) in [(locked, "no identity that decrypts it"), (refused, "etcd does not start with it")] {
+        for (snapshot, why) in [(locked, "no identity to decrypt it"), (refused, "etcd does not start with it")] {
             let check = snapshot_checks(&snapshot).remove(0);
             assert!(check.verdict == Verdict::Fail && check.answer.contains(why), "{check:?}");
         }
@@ -294,7 +296,7 @@ pub(crate) mod tests {
     #[test]
     fn unknown_free_space_is_not_zero() {
         let check = disk_check("lab1", &sample(), None);
-        assert!(check.verdict == Verdict::Warn && check.answer.starts_with("could not measure"), "{check:?}");
+        assert!(check.verdict == Verdict::Warn && check.answer.starts_with("cannot measure"), "{check:?}");
         assert_eq!(disk_check("lab1", &sample(), Some(0)).verdict, Verdict::Fail);
     }
 

@@ -234,7 +234,7 @@ mod tests {
         assert_eq!(found.layout.steerable(), Ok(()));
         assert_eq!(
             found.layout.editable(),
-            Err("not here, because its settings are variables in /etc/default/etcd".into())
+            Err("its settings are variables in /etc/default/etcd".into())
         );
         assert_eq!((found.name.as_str(), found.data_dir.as_str()), ("pg1", "/var/lib/etcd/default"));
         assert!(found.dead.is_empty(), "without a file they count");
@@ -250,7 +250,7 @@ mod tests {
         inside.cgroup = "0::/system.slice/docker-0123.scope\n".into();
         let found = inside.read();
         assert_eq!(found.layout.unit, "");
-        assert_eq!(found.layout.steerable(), Err("not here, because its etcd runs in a container".into()));
+        assert_eq!(found.layout.steerable(), Err("its etcd runs in a container".into()));
         let by_hand = Raw { cgroup: "0::/user.slice/session-1.scope\n".into(), ..raw(&["etcd"], &[], "") }.read();
         assert!(by_hand.layout.not_here.contains("not the main process"));
         let mut of_ssh = raw(&["etcd", "--config-file=/etc/etcd/etcd.conf"], &[], "ssh.service");

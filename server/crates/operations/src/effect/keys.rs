@@ -32,15 +32,15 @@ impl FileOf {
             Self::Taken => format!("{}{part}-taken", KeyFileId::PREFIX),
             Self::Before => format!("{}{part}", KeyFileId::PREFIX),
         };
-        name.parse().map_err(|_| format!("the operation {operation} cannot name a file"))
+        name.parse().map_err(|_| format!("cannot derive a file name from operation {operation}"))
     }
 
     /// As a person reads it.
     pub fn words(&self) -> String {
         match self {
-            Self::Kept(id) => format!("the file {id}"),
-            Self::Taken => "the keys that were taken".into(),
-            Self::Before => "the keys that were kept".into(),
+            Self::Kept(id) => format!("file {id}"),
+            Self::Taken => "the copied keys".into(),
+            Self::Before => "the saved keys".into(),
         }
     }
 }
@@ -99,24 +99,25 @@ impl KeysCall {
     pub fn words(&self) -> String {
         match self {
             Self::Take { prefix, renamed, revision, .. } => {
-                let named = renamed.as_ref().map_or_else(String::new, |to| format!(", named {to}…,"));
+                let named = renamed.as_ref().map_or_else(String::new, |to| format!(", with the prefix changed to {to},"));
                 let what = below(prefix);
-                format!("get {what} at revision {revision}{named} into a sealed file of the console")
+                format!("get {what} at revision {revision}{named} and save them to an encrypted file on the console")
             }
             Self::Keep { file, .. } => {
-                format!("get what there is under the keys of {} into a sealed file of the console", file.words())
+                format!("get the current values for {} and save them to an encrypted file on the console", file.words())
             }
             Self::Put { file, mode, revision } => {
                 let there = match mode {
-                    ImportMode::Skip => "keys that are there stay".to_owned(),
+                    ImportMode::Skip => "skip existing keys".to_owned(),
                     ImportMode::Overwrite => match revision {
                         Some(revision) => {
-                            format!("keys that are there are replaced unless they changed after {revision}")
+                            format!("overwrite existing keys unless they changed after revision {revision}")
                         }
-                        None => "keys that are there are replaced".to_owned(),
+                        None => "overwrite existing keys".to_owned(),
                     },
                     ImportMode::OnlyIfUnchanged => {
-                        "keys are replaced if their mod_revision is the file's, and stay deleted if they were"
+                        "overwrite only keys whose mod_revision matches the file, and do not recreate deleted \
+                         keys"
                             .to_owned()
                     }
                 };
@@ -124,15 +125,15 @@ impl KeysCall {
             }
             Self::PutBack { file } => {
                 format!(
-                    "put back what was there under the keys of {}, where they are as the put left them",
+                    "restore the previous values for {}, except keys that changed after the put",
                     file.words()
                 )
             }
             Self::Delete { prefix } => {
-                format!("del each key of {} that is as it was kept", below(prefix))
+                format!("del {}, except keys that changed after they were saved", below(prefix))
             }
             Self::Restore => {
-                "put the kept keys that are not there, with their leases; those whose lease has ended stay gone".into()
+                "put the saved keys that are missing, with their leases; skip keys whose lease has expired".into()
             }
         }
     }
@@ -140,7 +141,7 @@ impl KeysCall {
 
 /// Keys with a prefix, in words.
 pub(crate) fn below(prefix: &Key) -> String {
-    if prefix.is_empty() { "all keys".into() } else { format!("the keys that start with {prefix}") }
+    if prefix.is_empty() { "all keys".into() } else { format!("the keys with prefix {prefix}") }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// What etcd does to a learner whose peer URL is updated, before it was mended.
 pub(crate) const LEARNER_PROMOTED: &str =
-    "etcd before 3.5.31 and 3.6.12 makes a learner a voter when its peer URL is updated, without a word";
+    "etcd before 3.5.31 and 3.6.12 silently promotes a learner when its peer URL is updated";
 
 /// A member of a cluster as a plan names it. One that is not in the cluster yet has no id: etcd gives it when it is added,
 /// and until then it is known by its peer URL. One that is gives its id, so that a later member at the same URL is never
@@ -73,7 +73,7 @@ impl MemberCall {
     pub fn change(&self, seen: &Observed) -> Result<Option<Change>, String> {
         let who = self.member();
         let listed = seen.find(who);
-        let missing = || format!("{} is not a member of the cluster any more; review again", who.name);
+        let missing = || format!("{} is no longer a member of the cluster. Review the plan again", who.name);
         Ok(match (self, listed) {
             (Self::AddLearner(_), None) => Some(Change::AddLearner),
             (Self::AddLearner(_), Some(_)) | (Self::Remove(_) | Self::StepAside(_), None) => None,
@@ -95,7 +95,7 @@ impl MemberCall {
                     Some(next) => Some(Change::MoveLeader(next.id)),
                     // The only voter has nobody to hand the lead to.
                     None if alone => None,
-                    None => return Err(format!("No other voter is healthy, so {} has to keep the lead", who.name)),
+                    None => return Err(format!("Cannot transfer leadership from {}: no other voting member is healthy", who.name)),
                 }
             }
         })
@@ -109,7 +109,7 @@ impl MemberCall {
             Self::Promote(m) => format!("member promote {}  # {}", id(m), m.name),
             Self::Remove(m) => format!("member remove {}  # {}", id(m), m.name),
             Self::MoveLeader(m) => format!("move-leader {}  # to {}", id(m), m.name),
-            Self::StepAside(m) => format!("move-leader <another healthy voter>  # if {} leads", m.name),
+            Self::StepAside(m) => format!("move-leader <another healthy voter>  # if {} is the leader", m.name),
             Self::UpdatePeer { member: m, to, .. } => {
                 format!("member update {} --peer-urls={to}  # {}", id(m), m.name)
             }

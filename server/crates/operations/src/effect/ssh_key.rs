@@ -34,21 +34,21 @@ impl SshKeyWork {
     /// What it does, `host` being the lane's.
     pub(crate) fn words(self, host: &str) -> String {
         match self {
-            Self::Renew => "the console makes itself a new Ed25519 key and keeps it sealed; hosts are entered with the one before as \
-                            long as they do not know it"
+            Self::Renew => "generate a new Ed25519 key and store it encrypted; keep using the previous key for hosts that do \
+             not accept the new key yet"
                 .into(),
-            Self::Return => "the key before is the console's own again".into(),
+            Self::Return => "restore the previous key as the console's SSH key".into(),
             Self::LetIn(which) => format!(
-                "on {host}, as its login: one line more in ~/.ssh/authorized_keys, for {}, with the options of the line that is there; \
-                 then a login with that key alone",
+                "on {host}, as the login user: add {} to ~/.ssh/authorized_keys with the options of the \
+                 existing entry, then test a login with only that key",
                 which.words()
             ),
             Self::ShutOut(which) => format!(
-                "on {host}, after a login with the other key alone: the line of {} goes out of ~/.ssh/authorized_keys, and it is seen \
-                 that it opens nothing any more",
+                "on {host}: test a login with only the other key, remove {} from ~/.ssh/authorized_keys, then \
+                 verify that the removed key is rejected",
                 which.words()
             ),
-            Self::Forget => "the console forgets keys of before that no host needs, and names the hosts that do".into(),
+            Self::Forget => "delete previous keys that no host needs, and list the hosts that still need a previous key".into(),
         }
     }
 }
@@ -56,8 +56,8 @@ impl SshKeyWork {
 impl WhichKey {
     fn words(self) -> &'static str {
         match self {
-            Self::Present => "the console's new key",
-            Self::Before => "its key before",
+            Self::Present => "the new key",
+            Self::Before => "the previous key",
         }
     }
 }

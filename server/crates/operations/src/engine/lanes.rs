@@ -95,7 +95,7 @@ impl Engine {
                 match store.operation_state(&id).await {
                     Ok(state) => state == Some(OperationState::Cancelling),
                     Err(error) => {
-                        tracing::warn!(operation = %id, %error, "whether to stop could not be asked");
+                        tracing::warn!(operation = %id, %error, "cannot check for a cancellation request");
                         false
                     }
                 }

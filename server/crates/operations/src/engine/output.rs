@@ -33,7 +33,7 @@ impl Writer {
     pub(super) async fn finish(self) {
         drop(self.sender);
         if let Err(error) = self.task.await {
-            tracing::error!(%error, "output writer ended early");
+            tracing::error!(%error, "output writer stopped unexpectedly");
         }
     }
 }
@@ -49,7 +49,7 @@ async fn write(
         match store.append_output(&operation, &std::mem::take(&mut batch)).await {
             Ok(written) => events.output(&operation, &written),
             // Output is a comfort: a full disk must not stop a step that is half done.
-            Err(error) => tracing::warn!(%operation, %error, "output was not kept"),
+            Err(error) => tracing::warn!(%operation, %error, "cannot save operation output"),
         }
     }
 }

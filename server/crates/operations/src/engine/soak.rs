@@ -26,7 +26,7 @@ impl Engine {
         self.spawn(async move {
             let held = engine.held(&row, &plan).await;
             if let Err(error) = engine.note_soak(&row.id, held).await {
-                tracing::warn!(operation = %row.id, %error, "soak was not noted");
+                tracing::warn!(operation = %row.id, %error, "cannot save the post-operation health check result");
             }
         });
     }
@@ -48,7 +48,7 @@ impl Engine {
                 if self.superseded(row).await {
                     return true;
                 }
-                tracing::warn!(operation = %row.id, why, "the result did not hold");
+                tracing::warn!(operation = %row.id, why, "post-operation health check failed");
                 return false;
             }
             tokio::time::sleep(LOOK_EVERY).await;

@@ -5,7 +5,7 @@ use super::{Engine, index, runnable};
 use crate::error::OperationError;
 use quorate_domain::{
     OperationId,
-    operation::{Choice, LogEntry, LogKind, Progress, choices},
+    operation::{Choice, LogEntry, LogKind, OperationState, Progress, choices},
 };
 use quorate_store::{OperationRow, Tx};
 
@@ -33,8 +33,8 @@ impl Engine {
         if !choices(&progress, &skippable, plan.as_ref().and_then(|p| p.point_of_no_return)).contains(&choice) {
             return Err(OperationError::NotNow(format!(
                 "“{}” is not possible while the operation is {}",
-                choice.as_str().replace('-', " "),
-                progress.state.as_str().replace('_', " ")
+                choice_label(choice),
+                state_label(progress.state)
             )));
         }
         let step = progress.next_step().unwrap_or(0);
@@ -60,5 +60,26 @@ impl Engine {
     /// Tells who watches what `steer` wrote, once it is committed: whoever is told reads it.
     pub fn told(&self, id: &OperationId, entry: &LogEntry, progress: &Progress) {
         self.0.events.moved(id, Some(entry), progress);
+    }
+}
+
+fn choice_label(choice: Choice) -> &'static str {
+    match choice {
+        Choice::Proceed => "Continue",
+        Choice::Retry => "Retry",
+        Choice::Skip => "Skip",
+        Choice::Undo => "Roll back",
+        Choice::Cancel => "Cancel",
+        Choice::HandOver => "Finish manually",
+    }
+}
+
+fn state_label(state: OperationState) -> &'static str {
+    match state {
+        OperationState::Stuck => "paused",
+        OperationState::Undoing => "rolling back",
+        OperationState::Unwound => "rolled back",
+        OperationState::HandedOver => "marked as finished manually",
+        other => other.as_str(),
     }
 }

@@ -87,5 +87,5 @@ async fn largest(members: &[Member<'_>]) -> Result<u64, OperationError> {
 }
 
 fn failed(member: &str, action: &str) -> impl Fn(EtcdError) -> OperationError {
-    move |error| OperationError::Verify(format!("{member}: could not {action}: {error}"))
+    move |error| OperationError::Verify(format!("{member}: cannot {action}: {error}"))
 }

@@ -28,14 +28,14 @@ impl StepExecutor {
         if reply.status.leader == Some(reply.member_id) {
             Ok(())
         } else {
-            Err(format!("{} does not lead", member.name))
+            Err(format!("{} is not the leader", member.name))
         }
     }
 
     pub(super) async fn canary(&self, place: &Place, cluster: &ClusterTarget, key: &str) -> Result<(), OperationError> {
         let value = self.task.operation.as_str().as_bytes();
         let words = |doing: &str, member: &str, error: &dyn std::fmt::Display| {
-            OperationError::Verify(format!("{member}: {doing} the canary failed: {error}"))
+            OperationError::Verify(format!("{member}: {doing} the test key failed: {error}"))
         };
         let first = self.reached(cluster, 0).await?;
         let name = &cluster.members[0].name;
@@ -45,9 +45,9 @@ impl StepExecutor {
             let read = client.canary_get(key.as_bytes(), DEADLINE).await;
             let read = read.map_err(|e| words("reading", &member.name, &e))?;
             if read.as_deref() != Some(value) {
-                return Err(OperationError::Verify(format!("{}: the canary was not read back", member.name)));
+                return Err(OperationError::Verify(format!("{}: reading the test key did not return the written value", member.name)));
             }
-            self.say(place, format!("{}: canary read linearizably", member.name));
+            self.say(place, format!("{}: linearizable read of the test key succeeded", member.name));
         }
         first.canary_delete(key.as_bytes(), DEADLINE).await.map_err(|e| words("deleting", name, &e))?;
         Ok(())
@@ -70,12 +70,12 @@ fn judge(cluster: &ClusterTarget, down: &[String], seen: &Observed) -> Result<()
         }
         let standing = seen.roster.members.iter().find(|m| m.id == listed.id);
         if !down.contains(&planned.name) && !standing.is_some_and(|m| m.healthy) {
-            let why = seen.silent.get(&listed.id).map_or("it does not follow the leader yet", String::as_str);
+            let why = seen.silent.get(&listed.id).map_or("not following the leader yet", String::as_str);
             return Err(format!("{}: {why}", planned.name));
         }
     }
     let planned: BTreeSet<&String> = cluster.members.iter().map(|m| &m.peer_url).collect();
     let strangers = seen.list.members.iter().filter(|m| !m.peer_urls.iter().any(|url| planned.contains(url)));
     let strangers: Vec<String> = strangers.map(|m| format!("{} ({})", m.name, m.peer_urls.join(", "))).collect();
-    if strangers.is_empty() { Ok(()) } else { Err(format!("the cluster also has {}", strangers.join(", "))) }
+    if strangers.is_empty() { Ok(()) } else { Err(format!("unexpected members in the cluster: {}", strangers.join(", "))) }
 }

@@ -9,31 +9,34 @@ pub(super) fn why(argv: &[String], status: i32, printed: &str) -> Option<&'stati
     if argv.iter().any(|word| word == "apt-get" || word == "dnf") {
         let says = |words: &[&str]| words.iter().any(|words| printed.contains(words));
         if says(&["Unable to locate package", "was not found", "Unable to find a match"]) {
-            return Some("the package manager does not offer it any more: undo, and review again");
+            return Some("the package is no longer available: roll back and review the plan again");
         }
         if says(&["Could not get lock", "Unable to acquire the dpkg frontend lock"]) {
-            return Some("others install packages on the host: retry once they have ended");
+            return Some("another process holds the package manager lock: retry after it finishes");
         }
     }
     match (argv.first().map(String::as_str)?, status) {
         ("curl", 22) if printed.contains("404") => {
-            Some("the archive is not there: check the version and the download URL, or let the console push it")
+            Some("archive not found: check the version and the download URL, or upload the archive from the console")
         }
-        ("curl", 22) => Some("the download server refused it: look at the server, or let the console push the archive"),
-        ("curl", 5 | 6) => Some("the host cannot resolve the download server's name: let the console push the archive"),
+        ("curl", 22) => Some("the download server refused the request: check the server, or upload the archive from the console"),
+        ("curl", 5 | 6) => Some("the host cannot resolve the download server's name: upload the archive from the console"),
         ("curl", 7) => {
-            Some("the host does not reach the download server: open the way, or let the console push the archive")
+            Some("the host cannot connect to the download server: allow the connection, or upload the archive from \
+             the console")
         }
-        ("curl", 18 | 52 | 56) => Some("the download was cut off: retry begins it anew"),
-        ("curl", 23) => Some("the archive could not be written: free some space on the host, then retry"),
-        ("curl", 28) => Some("the download took too long: retry, or let the console push the archive"),
+        ("curl", 18 | 52 | 56) => Some("the download was interrupted: retry to download the archive again"),
+        ("curl", 23) => Some("cannot write the archive: free some space on the host, then retry"),
+        ("curl", 28) => Some("the download timed out: retry, or upload the archive from the console"),
         ("curl", 35 | 51 | 53 | 54 | 58 | 59 | 60 | 77 | 83) => Some(
-            "the host does not accept the download server's certificate: install its CA on the host, or let the console push the archive",
+            "the host does not trust the download server's certificate: install the CA certificate on the \
+             host, or upload the archive from the console",
         ),
         ("sha256sum", 1) => Some(
-            "the checksum does not match, so the archive is not used: retry downloads it anew; if that fails too, do not trust this source",
+            "checksum mismatch, so the archive was not used: retry to download it again. If the mismatch \
+             repeats, do not trust this source",
         ),
-        (_, 124 | 137) => Some("it took too long and was ended: look at the host, then retry"),
+        (_, 124 | 137) => Some("the command timed out and was killed: check the host, then retry"),
         _ => None,
     }
 }
@@ -48,9 +51,9 @@ mod tests {
 
     #[test]
     fn a_failed_download_says_what_to_do() {
-        assert!(words("curl", 22, "curl: (22) The requested URL returned error: 404").contains("not there"));
+        assert!(words("curl", 22, "curl: (22) The requested URL returned error: 404").contains("archive not found"));
         assert!(words("curl", 22, "curl: (22) The requested URL returned error: 503").contains("refused"));
-        assert!(words("curl", 18, "").contains("cut off"));
+        assert!(words("curl", 18, "").contains("interrupted"));
         assert!(words("curl", 23, "curl: (23) Failed writing body").contains("free some space"));
         assert!(words("sha256sum", 1, "x: FAILED").contains("checksum"));
     }
@@ -58,8 +61,8 @@ mod tests {
     #[test]
     fn a_package_that_is_gone_and_a_lock_are_told_apart() {
         let gone = "E: Version '3.5.16-4' for 'etcd-server' was not found";
-        assert!(words("apt-get", 100, gone).contains("review again"));
-        assert!(words("dnf", 1, "Error: Unable to find a match: etcd-3.5.16-1").contains("review again"));
+        assert!(words("apt-get", 100, gone).contains("review the plan again"));
+        assert!(words("dnf", 1, "Error: Unable to find a match: etcd-3.5.16-1").contains("review the plan again"));
         assert!(words("apt-get", 100, "E: Could not get lock /var/lib/dpkg/lock-frontend.").contains("retry"));
     }
 

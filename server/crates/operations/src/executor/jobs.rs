@@ -36,7 +36,7 @@ impl StepExecutor {
         if matches!(state, JobState::Lost) {
             // Cut off without a result by a restart of the host. What it does was observed before this action and is
             // safe to begin anew, so the old trace goes.
-            self.say(place, "the job of an earlier try was cut off; beginning it anew".into());
+            self.say(place, "the job from a previous attempt was interrupted; restarting it".into());
             host.clear_job(&unit).await.map_err(wrap)?;
             state = JobState::Absent;
         }
@@ -87,7 +87,7 @@ impl StepExecutor {
                 let shown = shell::line(&run.argv);
                 self.say(
                     place,
-                    format!("waiting: this step's `{shown}` still runs, and is taken back once it has ended"),
+                    format!("waiting: `{shown}` is still running; the rollback starts when it finishes"),
                 );
                 let mut printed = printed::Printed::default();
                 let say = |line: String| self.say(place, redact(&host, run, line));
@@ -96,7 +96,8 @@ impl StepExecutor {
                 state = host.wait_job(&unit, deadline, &mut hear).await.map_err(wrap)?;
                 if matches!(state, JobState::Running) {
                     let last = format!(
-                        "`{shown}` still runs on {name}, so nothing was taken back: end {unit} there, then retry"
+                        "`{shown}` is still running on {name}, so nothing was rolled back. Stop {unit} on that \
+                         host, then retry"
                     );
                     return Err(OperationError::Waited { seconds: run.deadline_seconds, last });
                 }

@@ -119,7 +119,7 @@ impl Work<'_> {
                 file.record(bulk::renamed(pair, prefix, renamed)).await?;
                 self.tally.done += 1;
             }
-            self.progress("kept");
+            self.progress("saved");
         }
         Ok(self.end(file).await?)
     }
@@ -136,21 +136,21 @@ impl Work<'_> {
                 }
             }
             self.tally.done += batch.len() as u64;
-            self.progress("looked at");
+            self.progress("checked");
         }
         Ok(self.end(file).await?)
     }
 
     async fn put(&mut self, of: &FileOf, how: Putting) -> Result<(), Halt> {
         let mut records = self.cursor(of).await?;
-        let left = if how.leases { "are there again, or went with their lease" } else { "stay as they are" };
+        let left = if how.leases { "skipped (key exists or lease expired)" } else { "skipped" };
         let how = How::Put(how);
         while let Some(batch) = records.batch().await? {
             self.go_on().await?;
             self.change(&batch, &how).await?;
-            self.progress("put");
+            self.progress("written");
         }
-        self.say_end("put", "had their value already", left);
+        self.say_end("written", "already up to date", left);
         Ok(())
     }
 
@@ -165,9 +165,9 @@ impl Work<'_> {
                 then.push(before.take(&record.key).await?);
             }
             self.change(&batch, &How::Back(&then)).await?;
-            self.progress("put back");
+            self.progress("restored");
         }
-        self.say_end("put back", "were as before", "were changed since, and stay");
+        self.say_end("restored", "already restored", "skipped (changed in the meantime)");
         Ok(())
     }
 
@@ -207,7 +207,7 @@ impl Work<'_> {
             }
             self.progress("deleted");
         }
-        self.say_end("deleted", "were gone already", "were changed since, and stay");
+        self.say_end("deleted", "already deleted", "skipped (changed in the meantime)");
         Ok(())
     }
 
@@ -218,7 +218,7 @@ impl Work<'_> {
 
     async fn cursor(&mut self, file: &FileOf) -> Result<Cursor, String> {
         let cursor = self.cursor_of(file).await?;
-        let cursor = cursor.ok_or_else(|| format!("{} is not kept any more; make a new plan", file.words()))?;
+        let cursor = cursor.ok_or_else(|| format!("cannot read {}: the file is no longer available. Create a new plan", file.words()))?;
         self.tally.of = cursor.keys();
         Ok(cursor)
     }
@@ -228,18 +228,18 @@ impl Work<'_> {
         let (id, task) = (self.id(file)?, &self.executor.task);
         let inventory = &self.executor.planner.inventory;
         if inventory.key_file(&id).await?.is_some() {
-            self.executor.say(self.place, format!("already kept as {id}"));
+            self.executor.say(self.place, format!("already saved as {id}"));
             return Ok(None);
         }
-        let cluster = task.cluster.as_ref().ok_or("no cluster id")?;
+        let cluster = task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
         inventory.begin_key_file(&id, cluster, &task.operation, &format!("{why} {}", task.operation)).await?;
         NewFile::new(inventory, id).map(Some)
     }
 
     async fn end(&mut self, file: NewFile) -> Result<(), String> {
         let (id, keys) = file.end().await?;
-        let kept = if keys == 1 { "1 key is".to_owned() } else { format!("{} keys are", thousands(keys)) };
-        self.executor.say(self.place, format!("{kept} kept as {id}"));
+        let kept = if keys == 1 { "1 key".to_owned() } else { format!("{} keys", thousands(keys)) };
+        self.executor.say(self.place, format!("saved {kept} as {id}"));
         Ok(())
     }
 }

@@ -36,7 +36,7 @@ impl StepExecutor {
                 Err(why) => why,
                 Ok(seen) => {
                     let Some(change) = call.change(&seen).map_err(OperationError::Verify)? else {
-                        let done = if sent { "done" } else { "already so" };
+                        let done = if sent { "done" } else { "already done" };
                         self.say(place, format!("{done}: {}", call.words()));
                         return Ok(());
                     };
@@ -116,7 +116,7 @@ impl StepExecutor {
             return Ok(());
         }
         let Some((behind, of)) = seen.lag(listed.id) else {
-            let why = seen.silent.get(&listed.id).map_or("no leader is known", String::as_str);
+            let why = seen.silent.get(&listed.id).map_or("no known leader", String::as_str);
             return Err(format!("{}: {why}", member.name));
         };
         // etcd itself passes at nine tenths; asking below that only makes it refuse.
@@ -124,7 +124,7 @@ impl StepExecutor {
             return Ok(());
         }
         let percent = (of - behind) * 100 / of.max(1);
-        Err(format!("{} has {percent} % of the leader's {of} raft entries, {behind} are missing", member.name))
+        Err(format!("{} has replicated {percent}% of the leader's {of} raft entries ({behind} behind)", member.name))
     }
 
     /// Whether the others keep quorum while `member` is down.
@@ -146,13 +146,13 @@ fn told(call: &MemberCall, error: &EtcdError) -> String {
     let text = error.to_string();
     let name = &call.member().name;
     if text.contains("too many learner members") {
-        return format!("The cluster has a learner already: promote or remove it first ({text})");
+        return format!("The cluster already has a learner. Promote or remove it first ({text})");
     }
     if text.contains("re-configuration failed due to not enough started members") {
-        return format!("Too few members are started for {name} to join or leave safely ({text})");
+        return format!("Too few members have started to add or remove {name} safely ({text})");
     }
     if text.contains("Peer URLs already exists") {
-        return format!("Another member has this peer URL: undo, and give {name} another one ({text})");
+        return format!("Another member uses this peer URL. Roll back and choose a different peer URL for {name} ({text})");
     }
     text
 }

@@ -31,10 +31,10 @@ impl StepExecutor {
     pub(super) async fn snapshot_work(&self, place: &Place, work: &SnapshotWork) -> Result<(), OperationError> {
         match work {
             SnapshotWork::Save { member, .. } => {
-                let id = self.task.cluster.as_ref().ok_or_else(|| OperationError::Verify("no cluster id".into()))?;
+                let id = self.task.cluster.as_ref().ok_or_else(|| OperationError::Verify("the operation has no cluster ID".into()))?;
                 let saved = self.planner.inventory.save_snapshot(&self.task.operation, id, member).await;
                 let saved = saved.map_err(|why| OperationError::Verify(format!("{member}: {why}")))?;
-                self.say(place, format!("{member}: {} is in the vault, {} bytes", saved.name, saved.bytes));
+                self.say(place, format!("{member}: saved {} to backup storage ({} bytes)", saved.name, saved.bytes));
                 Ok(())
             }
             SnapshotWork::Fetch(snapshot) => self.fetch(snapshot).await.map(drop),
@@ -45,7 +45,7 @@ impl StepExecutor {
                 let deadline = super::seconds(carry_seconds_for(snapshot.bytes.0));
                 let pushed = host.push_file(&local, &to, deadline, &mut |_| {}).await;
                 pushed.map_err(|source| OperationError::Host { host: name, source })?;
-                self.say(place, format!("brought {} to {path}", snapshot.name));
+                self.say(place, format!("uploaded {} to {path}", snapshot.name));
                 Ok(())
             }
             SnapshotWork::Carry { from, from_name, source, path, deadline_seconds } => {
@@ -62,7 +62,7 @@ impl StepExecutor {
             }
             SnapshotWork::Release(snapshot) => match tokio::fs::remove_file(self.fetched(snapshot)).await {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
-                    Err(OperationError::Verify(format!("The console cannot remove its copy of the snapshot: {error}")))
+                    Err(OperationError::Verify(format!("Cannot delete the console's temporary copy of the snapshot: {error}")))
                 }
                 _ => Ok(()),
             },
@@ -84,7 +84,7 @@ impl StepExecutor {
         let wrap = |source| OperationError::Host { host: from_name.clone(), source };
         let sum =
             from.run_ok(Command::new(["sha256sum", "--", source]).root().deadline(deadline)).await.map_err(wrap)?;
-        let here = |error| OperationError::Verify(format!("The console cannot keep what it carries: {error}"));
+        let here = |error| OperationError::Verify(format!("Cannot store the file on the console for the transfer: {error}"));
         let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(wrap)?;
         let scratch = self.planner.inventory.vault_scratch();
         let unreadable = |_| OperationError::Verify(format!("{from_name}: stat printed no size for {source}"));
@@ -104,12 +104,12 @@ impl StepExecutor {
             return Err(here(error));
         }
         if !sum.text().starts_with(&hex::encode(digest.finalize())) {
-            return Err(OperationError::Verify(format!("{source} of {from_name} arrived as something else; retry")));
+            return Err(OperationError::Verify(format!("Checksum mismatch after copying {source} from {from_name}. Retry the step")));
         }
         let to = PushTo { path, owner: "root", group: "root", mode: 0o600 };
         let pushed = host.push_file(local, &to, deadline, &mut |_| {}).await;
         pushed.map_err(|source| OperationError::Host { host: name, source })?;
-        self.say(place, format!("carried {source} from {from_name} to {path}"));
+        self.say(place, format!("copied {source} from {from_name} to {path}"));
         Ok(())
     }
 
@@ -148,16 +148,16 @@ fn room_for(folder: &Path, bytes: u64) -> io::Result<()> {
         return Ok(());
     }
     let (free, needed, at) = (free >> 20, needed >> 20, folder.display());
-    let why = format!("{free} MiB are free at {at} and {needed} are needed; make room there, then retry");
+    let why = format!("not enough space in {at}: {free} MiB free, {needed} MiB required. Free some space, then retry");
     Err(io::Error::other(why))
 }
 
 fn differs(found: &Content, wanted: &Content) -> Option<String> {
     if found.keys != wanted.keys {
-        return Some(format!("has {}, the snapshot {}", counted(found.keys.0, "live key"), wanted.keys));
+        return Some(format!("has {}, but the snapshot has {}", counted(found.keys.0, "live key"), wanted.keys));
     }
     (found.digest != wanted.digest)
-        .then(|| format!("has {} as the snapshot, but not the same", counted(found.keys.0, "live key")))
+        .then(|| format!("has {} like the snapshot, but the content differs", counted(found.keys.0, "live key")))
 }
 
 #[cfg(test)]
@@ -168,14 +168,14 @@ mod tests {
     fn what_the_consoles_disk_does_not_take_is_refused_before_it_is_carried() {
         let dir = tempfile::tempdir().expect("a directory");
         let full = room_for(dir.path(), u64::MAX).expect_err("more than any disk has").to_string();
-        assert!(full.contains("make room there") && full.contains(&dir.path().display().to_string()), "{full}");
+        assert!(full.contains("Free some space") && full.contains(&dir.path().display().to_string()), "{full}");
     }
 
     #[test]
     fn a_difference_is_named_by_what_a_person_can_look_at() {
         let content = |keys, digest: &str| Content { keys: Wide(keys), digest: digest.into() };
         assert_eq!(differs(&content(3, "a"), &content(3, "a")), None);
-        assert_eq!(differs(&content(2, "b"), &content(3, "a")).as_deref(), Some("has 2 live keys, the snapshot 3"));
-        assert!(differs(&content(3, "b"), &content(3, "a")).is_some_and(|why| why.contains("not the same")));
+        assert_eq!(differs(&content(2, "b"), &content(3, "a")).as_deref(), Some("has 2 live keys, but the snapshot has 3"));
+        assert!(differs(&content(3, "b"), &content(3, "a")).is_some_and(|why| why.contains("the content differs")));
     }
 }

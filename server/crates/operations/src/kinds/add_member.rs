@@ -42,7 +42,8 @@ pub(super) async fn plan(planner: &Planner, mut params: AddMemberParams) -> Resu
 fn compose(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining) -> Result<Plan, PlanError> {
     let names: Vec<&str> = params.members.iter().map(|m| m.name.as_str()).collect();
     let mut plan = super::done(KIND, scene, format!("{}: add {}", scene.record.name, names.join(", ")), params)?;
-    let advice = "Choose Replace for a member that is down, or bring it back; promote or remove a learner first";
+    let advice = "If a member is down, choose Replace or bring it back online. If there is a learner, promote or remove it \
+     first";
     plan.checks.push(scene.ruling("", &Change::AddLearner, advice));
     plan.checks.extend(joining.checks.iter().cloned());
     plan.warnings = warnings(scene, params, joining);
@@ -62,7 +63,8 @@ fn compose(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining)
             plan.steps.push(membership::restart_step(&target, &scene.down(), seat, place, outage));
         }
         if outage {
-            plan.warnings.push("Writes stop while each of the others restarts: there is no voter to spare.".into());
+            plan.warnings.push("Writes are unavailable while each existing member restarts, because quorum requires every voting \
+             member.".into());
             plan.confirm = Some(scene.record.name.clone());
         }
     }
@@ -79,12 +81,12 @@ fn compose(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining)
 fn warnings(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining) -> Vec<String> {
     let mut warnings = joining.warnings().to_vec();
     if params.leave_as_learner {
-        warnings.push("A learner has no vote and serves no clients; it can be promoted later.".into());
+        warnings.push("A learner does not vote or serve clients. You can promote it later.".into());
     } else {
         warnings.extend(Tolerance::advice(scene.voters() + params.members.len()));
         warnings.extend(membership::promotion_mark(scene));
         let endpoints = membership::endpoints(scene, &[], &joining.client_urls());
-        warnings.push(format!("From then on clients use: {endpoints}"));
+        warnings.push(format!("New client endpoints: {endpoints}"));
     }
     warnings
 }

@@ -23,7 +23,7 @@ use quorate_domain::{
 };
 use std::collections::BTreeSet;
 
-const REGISTER: &str = "Take the cluster under management; nothing is changed, neither on hosts nor in it";
+const REGISTER: &str = "Add the cluster to the console without changing the cluster or its hosts";
 
 const KIND: OperationKind = OperationKind::AdoptCluster;
 
@@ -33,7 +33,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
         return Err(PlanError::Invalid(errors));
     }
     if planner.inventory.cluster_named(&params.name).await? {
-        let message = format!("A cluster named {} is under management; choose another name", params.name);
+        let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
     }
     let found = look::look(planner, &mut params).await?;
@@ -45,7 +45,7 @@ fn compose(params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
     let version = &found.status.status.version;
     let version: Version = version
         .parse()
-        .map_err(|_| PlanError::field("endpoint", format!("etcd {version} is not a version this console knows")))?;
+        .map_err(|_| PlanError::field("endpoint", format!("etcd version {version} is not recognized")))?;
     let register = Part {
         actions: vec![Effect::RegisterCluster(new_cluster(params, found, scheme, version)).into()],
         undo: vec![Effect::ForgetCluster { name: params.name.clone() }.into()],
@@ -106,28 +106,28 @@ fn checks(params: &AdoptParams, found: &Found, version: Version) -> Vec<Check> {
     };
     match &found.confirmed {
         Ok(()) => {
-            check("members_confirmed", "", Verdict::Pass, format!("a majority confirms {}", names.join(", ")), "")
+            check("members_confirmed", "", Verdict::Pass, format!("member list confirmed by a quorum: {}", names.join(", ")), "")
         }
         Err(why) => check(
             "members_confirmed",
             "",
             Verdict::Warn,
-            format!("{} says so alone: {}; {why}", params.endpoint, names.join(", ")),
-            "Without quorum the console can watch it; changes have to wait until members are back",
+            format!("member list reported only by {}: {}; {why}", params.endpoint, names.join(", ")),
+            "The console can monitor the cluster, but cannot change it until quorum is restored",
         ),
     }
     let by = found.managed_as.as_deref();
     let verdict = if by.is_some() { Verdict::Fail } else { Verdict::Pass };
     let answer =
-        by.map_or_else(|| "not under management yet".to_owned(), |name| format!("it is here already, as {name}"));
-    check("managed", "", verdict, answer, "Open that cluster, or forget it there first");
+        by.map_or_else(|| "not managed by this console yet".to_owned(), |name| format!("already managed as {name}"));
+    check("managed", "", verdict, answer, "Open that cluster, or remove it from the console first");
     let (verdict, answer) = match version {
-        v if v >= Version::OLDEST_MANAGED => (Verdict::Pass, format!("etcd {v}: all operations")),
-        v => (Verdict::Warn, format!("etcd {v}: it is watched; members are changed from 3.5 on only")),
+        v if v >= Version::OLDEST_MANAGED => (Verdict::Pass, format!("etcd {v}: all operations supported")),
+        v => (Verdict::Warn, format!("etcd {v}: monitoring only; membership changes require 3.5 or later")),
     };
-    check("version", "", verdict, answer, "Upgrade it before members are to be changed");
+    check("version", "", verdict, answer, "Upgrade etcd before you change the membership");
     if let Some(why) = &found.no_rights {
-        let advice = "Adopt it with a user that has the role root; with this one it can be watched only";
+        let advice = "Adopt the cluster with a user that has the root role. This user allows monitoring only";
         check("rights", "", Verdict::Warn, why.clone(), advice);
     }
     checks.extend(found.has_v2_keys.then(|| crate::restoring::v2_check("", "the v2 store has keys")));
@@ -137,8 +137,8 @@ fn checks(params: &AdoptParams, found: &Found, version: Version) -> Vec<Check> {
     for (i, member) in found.members.iter().enumerate() {
         let Some(host) = &member.host else { continue };
         if found.members[..i].iter().any(|m| m.host.as_ref().is_some_and(|h| h.id == host.id)) {
-            let answer = format!("{} carries another member of it too", host.name);
-            let advice = "The console works on one member a host: move one of them first";
+            let answer = format!("{} also hosts another member of this cluster", host.name);
+            let advice = "The console supports one member per host. Move one of the members first";
             checks.push(Check::new("one_a_host", member.name(), Verdict::Fail, answer, advice));
         }
     }
@@ -158,25 +158,27 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
             "answers",
             Verdict::Warn,
             why.clone(),
-            "Register its host, so that the console reaches it through SSH",
+            "Register the member's host so that the console can connect through SSH",
         ),
-        (Some(why), _) => check("answers", Verdict::Warn, why.clone(), "It is shown as unreachable until it answers"),
+        (Some(why), _) => check("answers", Verdict::Warn, why.clone(), "The member is shown as unreachable until it responds"),
     }
     let Some(host) = &member.host else {
-        let answer = format!("no registered host has the address of {}", member.client_urls());
-        let advice = "Register its host and adopt again, so that the console can work on it; until then it is watched";
+        let answer = format!("no registered host matches {}", member.client_urls());
+        let advice = "To manage this member, register its host and adopt the cluster again. Until then, the member is only \
+         monitored";
         check("host", Verdict::Warn, answer, advice);
         return checks;
     };
     if let Some(cluster) = &member.taken {
-        let advice = "Forget that cluster first if its record is an old one";
-        check("host", Verdict::Fail, format!("{} carries a member of {cluster} already", host.name), advice);
+        let advice = "If that cluster no longer exists, remove it from the console first";
+        check("host", Verdict::Fail, format!("{} already hosts a member of {cluster}", host.name), advice);
         return checks;
     }
     check("host", Verdict::Pass, host.name.clone(), "");
     let layout = match &member.process {
         Err(why) => {
-            let advice = "How its etcd is started could not be seen: see that the host is reached, and adopt again";
+            let advice = "Cannot detect how etcd is started. Make sure that the host is reachable, then adopt the cluster \
+             again";
             check("layout", Verdict::Warn, why.clone(), advice);
             return checks;
         }
@@ -186,12 +188,12 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
     let (verdict, answer, advice) = words(&layout);
     check("layout", verdict, answer, advice);
     if let Some(process) = member.process().filter(|p| !p.dead.is_empty()) {
-        let answer = format!("etcd ignores {} beside its configuration file", process.dead.join(", "));
-        check("dead_settings", Verdict::Warn, answer, "Move what is meant into the file, and take the rest away");
+        let answer = format!("etcd ignores {} because it uses a configuration file", process.dead.join(", "));
+        check("dead_settings", Verdict::Warn, answer, "Move the settings that you need into the configuration file and remove the others");
     }
     if !member.others.is_empty() {
-        let answer = format!("signs of {}", member.others.join(", "));
-        let advice = "Whoever else looks after this etcd may undo what the console does: agree on one of you";
+        let answer = format!("possibly also managed by {}", member.others.join(", "));
+        let advice = "Another tool can overwrite the console's changes. Manage this etcd with only one tool";
         check("others", Verdict::Warn, answer, advice);
     }
     checks
@@ -202,13 +204,13 @@ fn words(layout: &Layout) -> (Verdict, String, &'static str) {
         (Ok(()), Ok(())) => (Verdict::Pass, format!("{} with {}", layout.unit, layout.conf), ""),
         (Ok(()), Err(why)) => (
             Verdict::Warn,
-            format!("{} is stopped and started; settings stay: {why}", layout.unit),
-            "Its settings are yours to change; all else works",
+            format!("the console can stop and start {}, but cannot edit the settings: {why}", layout.unit),
+            "Change this member's settings manually. All other operations are supported",
         ),
         (Err(why), _) => (
             Verdict::Warn,
-            format!("it is not stopped or started: {why}"),
-            "What has to be done on its host is said in each plan, and yours to do",
+            format!("the console cannot stop or start this member: {why}"),
+            "Each plan lists the steps that you must run manually on this host",
         ),
     }
 }
@@ -216,14 +218,15 @@ fn words(layout: &Layout) -> (Verdict, String, &'static str) {
 fn warnings(found: &Found, scheme: Scheme) -> Vec<String> {
     let mut warnings = Vec::new();
     if scheme == Scheme::Http {
-        warnings.push("Plain http: whoever reaches the ports of its members owns the cluster and its data.".into());
+        warnings.push("The cluster uses plain HTTP. Anyone who can reach the member ports has full control of the cluster \
+         and its data.".into());
     } else {
-        let why = "Members are not added to it from here yet, because the console makes no certificates for them.";
+        let why = "The console cannot add members to a TLS cluster yet, because it does not issue certificates.";
         warnings.push(why.to_owned());
     }
     let silent = found.members.iter().filter(|m| m.silent.is_some()).count();
     if silent > 0 {
-        warnings.push(format!("{silent} of {} members did not answer.", found.members.len()));
+        warnings.push(format!("{silent} of {} members did not respond.", found.members.len()));
     }
     warnings
 }

@@ -30,7 +30,7 @@ pub(super) async fn plan(planner: &Planner, mut params: CopyKeysParams) -> Resul
     check(&params)?;
     let to = record(planner, &params.cluster).await?;
     let from = planner.inventory.cluster(&params.from).await?;
-    let from = from.ok_or_else(|| PlanError::field("from", format!("There is no cluster {}", params.from)))?;
+    let from = from.ok_or_else(|| PlanError::field("from", format!("Cluster {} not found", params.from)))?;
     let source = ClusterTarget::from(&from);
     let revision = params.revision.map(|revision| revision.0);
     let looked = planner.look_below(&source, &params.prefix, revision, false).await;
@@ -47,11 +47,11 @@ pub(super) async fn plan(planner: &Planner, mut params: CopyKeysParams) -> Resul
 
 fn check(params: &CopyKeysParams) -> Result<(), PlanError> {
     if params.mode == ImportMode::OnlyIfUnchanged {
-        let why = "Revisions of one place say nothing of another: choose to skip or to overwrite";
+        let why = "Source and destination revisions cannot be compared. Choose to skip or overwrite existing keys";
         return Err(PlanError::field("mode", why));
     }
     if params.cluster == params.from && params.target() == &params.prefix {
-        return Err(PlanError::field("to_prefix", "They would be copied onto themselves: choose another prefix"));
+        return Err(PlanError::field("to_prefix", "Source and destination are the same. Choose another prefix"));
     }
     Ok(())
 }
@@ -79,9 +79,9 @@ fn compose(
     // Titles are for whoever sees this cluster, and may not see the other one.
     let title = format!("{}: copy keys", to.name);
     let mut plan = bulk::plan(KIND, to, title, of_params);
-    plan.steps = vec![bulk::step("take", "Take the keys into a sealed file", &ClusterTarget::from(from), take, None)];
+    plan.steps = vec![bulk::step("take", "Save the source keys to an encrypted file", &ClusterTarget::from(from), take, None)];
     plan.steps.extend(put_steps(KIND, &target, FileOf::Taken, mode, params.seen));
-    let answer = format!("{} of {}; {}", bulk::what(source.keys, &params.prefix), from.name, source.weight());
+    let answer = format!("{} in {}; {}", bulk::what(source.keys, &params.prefix), from.name, source.weight());
     plan.checks.push(Check::new("source", &from.name, Verdict::Pass, answer, ""));
     forecast(&mut plan, told);
     Ok(plan)

@@ -48,15 +48,15 @@ fn compose(
     };
     let delete = KeysCall::Delete { prefix: prefix.clone() };
     plan.steps = vec![
-        bulk::step("keep", "Keep the keys and values in a sealed file", &target, take, None),
-        bulk::step("delete", "Delete what is as it was kept", &target, delete, Some(KeysCall::Restore)),
+        bulk::step("keep", "Back up the keys and values to an encrypted file", &target, take, None),
+        bulk::step("delete", "Delete the keys that are unchanged since the backup", &target, delete, Some(KeysCall::Restore)),
     ];
     plan.checks = checks;
-    let all = format!("This is EVERY key of {}: whatever keeps its state there loses all of it.", record.name);
+    let all = format!("This deletes EVERY key in {}. Applications that use the cluster lose all their stored state.", record.name);
     plan.warnings = prefix.is_empty().then_some(all).into_iter().collect();
     plan.warnings.extend([
-        format!("Deletes {}; what is written after revision {revision} stays.", bulk::what(keys, &prefix)),
-        "The file is kept for 7 days among the cluster's files of keys; importing it puts the keys back.".into(),
+        format!("Deletes {}. Keys written after revision {revision} are not deleted.", bulk::what(keys, &prefix)),
+        "The backup is kept with the cluster's key files for 7 days. Import it to restore the keys.".into(),
     ]);
     plan.expected_seconds = bulk::seconds(keys);
     plan.confirm = prefix.is_empty().then(|| record.name.clone());
@@ -96,7 +96,7 @@ pub(crate) mod tests {
         let found = Below { revision: 9, keys: 2, looked: 2, ..Below::default() };
         let all = compose("", Ok(found));
         assert_eq!(all.confirm.as_deref(), Some("demo"));
-        assert!(all.warnings[0].contains("EVERY key of demo"), "{:?}", all.warnings);
+        assert!(all.warnings[0].contains("EVERY key in demo"), "{:?}", all.warnings);
         let silent = compose("/app/", Err("no member answers".into()));
         assert!(!silent.startable() && silent.checks[0].verdict == Verdict::Fail);
         assert!(!compose("/app/", Ok(Below::default())).startable(), "there is nothing to delete");

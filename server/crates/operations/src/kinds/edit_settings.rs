@@ -39,9 +39,9 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
     let full = params.settings.quota.is_some_and(|quota| quota.0 > scene.record.quota.0)
         && membership::only_alarms(scene, |alarm| alarm.name == "NOSPACE");
     if full {
-        let why = "A higher quota makes room; clear the alarm afterwards";
+        let why = "A higher quota provides more space. Disarm the alarm afterwards";
         let endpoints = membership::endpoints(scene, &[], &[]);
-        membership::let_through(&mut plan, why, "Once all members have restarted", &endpoints);
+        membership::let_through(&mut plan, why, "After all members have restarted", &endpoints);
     }
     let (target, down, outage) = (scene.target(), scene.down(), membership::restart_is_an_outage(scene, 0));
     let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
@@ -55,23 +55,24 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
                 plan.checks.push(membership::restart_ruling(scene, seat));
             }
             Err(why) => {
-                let advice = "All members must get the same settings: mend this first";
+                let advice = "All members must receive the same settings. Fix this problem first";
                 plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Fail, why, advice));
             }
         }
     }
-    plan.steps.push(Step::of("write_settings", "Write the settings into etcd.conf of every member", lanes));
+    plan.steps.push(Step::of("write_settings", "Write the settings to etcd.conf on every member", lanes));
     plan.steps.extend(restarts);
     if let Some(quota) = params.settings.quota {
         let note = ClusterUpdate::quota;
         let part = Part { actions: vec![note(quota)], undo: vec![note(scene.record.quota)] };
-        plan.steps.push(Step::of("record", "The console knows the new quota", vec![Lane::at(target.place(), part)]));
+        plan.steps.push(Step::of("record", "Record the new quota in the inventory", vec![Lane::at(target.place(), part)]));
     }
     plan.steps.push(match full {
         true => membership::agreement_step(&target, &down),
         false => membership::verify_step(&target, &down, &scene.learners(), &params.token),
     });
-    plan.warnings.push("After an undo the files are as before; a member that was restarted meanwhile goes on with the new settings until its next restart.".into());
+    plan.warnings.push("A rollback restores the configuration files. Members that have already restarted keep the new settings \
+     until their next restart.".into());
     plan.confirm = outage.then(|| scene.record.name.clone());
     plan.expected_seconds = 4 * u32::try_from(scene.seats.len()).unwrap_or(1);
     Ok(plan)
@@ -117,7 +118,7 @@ pub(crate) mod tests {
             conf.push_str("heartbeat-interval: 500\n");
         }
         let Err(PlanError::Invalid(errors)) = compose(&scene, &params) else { panic!("it is planned") };
-        let told = (errors[0].field.as_str(), errors[0].message.contains("lab2 keeps a heartbeat of 500 ms"));
+        let told = (errors[0].field.as_str(), errors[0].message.contains("lab2 has a heartbeat interval of 500 ms"));
         assert_eq!(told, ("election_millis", true), "{errors:?}");
     }
 

@@ -57,7 +57,7 @@ enum Listed {
 }
 
 pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Result<Plan, PlanError> {
-    let gone = || PlanError::field("task", format!("There is no task {} any more", params.task));
+    let gone = || PlanError::field("task", format!("Task {} no longer exists", params.task));
     let task = planner.inventory.host_task(&params.task).await?.ok_or_else(gone)?;
     let host = planner.inventory.host(&task.host).await?.ok_or_else(gone)?;
     let close = HostPart::from(&task);
@@ -107,13 +107,13 @@ fn compose(
         cluster_name: String::new(),
         hosts: vec![host.id.clone()],
         steps: vec![
-            Step::of("lay_to_rest", "Stop and disable its etcd, set its data aside", vec![rest]),
-            Step::of("close_task", "The removal is finished", vec![Lane::at(place, close)]),
+            Step::of("lay_to_rest", "Stop and disable etcd, and move its data aside", vec![rest]),
+            Step::of("close_task", "Mark the removal as finished", vec![Lane::at(place, close)]),
         ],
         checks: vec![contact(host, found), free(host), listed.check(task), whose(task, host, found)],
         warnings: vec![
-            "Data is set aside on the host, never deleted; binaries and configuration stay.".into(),
-            format!("A person confirmed that {} leaves {}.", task.member, task.cluster_name),
+            "The data is moved aside on the host, not deleted. Binaries and configuration are kept.".into(),
+            format!("A user confirmed the removal of {} from {}.", task.member, task.cluster_name),
         ],
         // Nobody wants a removed member to run again.
         point_of_no_return: Some(0),
@@ -134,7 +134,7 @@ async fn as_it_lies(planner: &Planner, host: &HostSummary, task: HostTask) -> Re
     let (_, port) = split_url(&task.peer_url)?;
     let found = discover::processes(&connection).await?.into_iter().find(|process| process.ports.contains(&port));
     let found = found.ok_or_else(|| {
-        format!("how its etcd is started was never seen, and none listens on port {port} there: look there yourself")
+        format!("cannot detect how etcd is started: no etcd process is listening on port {port}. Check the host manually")
     })?;
     found.layout.steerable()?;
     found.layout.editable()?;
@@ -179,21 +179,21 @@ impl Listed {
     fn check(&self, task: &HostTask) -> Check {
         let HostTask { cluster_name: cluster, member, peer_url, .. } = task;
         let (verdict, answer, advice) = match self {
-            Self::No => (Verdict::Pass, format!("{cluster} lists no member with {peer_url}"), ""),
+            Self::No => (Verdict::Pass, format!("{cluster} has no member with peer URL {peer_url}"), ""),
             Self::Again => (
                 Verdict::Fail,
-                format!("{cluster} lists a member with {peer_url} again"),
-                "Leave it running, and forget this task",
+                format!("{cluster} has a member with peer URL {peer_url} again"),
+                "Leave the member running and discard this task",
             ),
             // The rescued cluster may be down still; who is behind it must not wait for that.
             Self::Unknown(_) if task.rescued => {
-                (Verdict::Pass, format!("a person said that {cluster} goes on without {member}"), "")
+                (Verdict::Pass, format!("a user excluded {member} from {cluster} during quorum recovery"), "")
             }
-            Self::Unknown(why) => (Verdict::Fail, why.clone(), "Bring members of the cluster back first"),
+            Self::Unknown(why) => (Verdict::Fail, why.clone(), "Bring the cluster's members back online first"),
             Self::Unmanaged => (
                 Verdict::Warn,
-                format!("{cluster} is not under management any more, so nobody says whether {member} is in it again"),
-                "Look there yourself before this starts",
+                format!("cannot check whether {member} has rejoined, because the console no longer manages {cluster}"),
+                "Check the member list manually before you start",
             ),
         };
         Check::new("not_a_member", member, verdict, answer, advice)
@@ -202,21 +202,21 @@ impl Listed {
 
 fn contact(host: &HostSummary, found: &Result<Found, String>) -> Check {
     let (verdict, answer) = match found {
-        Ok(_) => (Verdict::Pass, "reached"),
+        Ok(_) => (Verdict::Pass, "reachable"),
         Err(why) => (Verdict::Fail, why.as_str()),
     };
-    Check::new("contact", &host.name, verdict, answer, "It is tried again until the host is back")
+    Check::new("contact", &host.name, verdict, answer, "The console retries until the host is back online")
 }
 
 fn free(host: &HostSummary) -> Check {
     let (verdict, answer, advice) = match (&host.operation, &host.cluster) {
-        (Some(by), _) => (Verdict::Fail, format!("claimed by operation {by}"), "Wait until it has ended"),
+        (Some(by), _) => (Verdict::Fail, format!("locked by operation {by}"), "Wait for that operation to finish"),
         (None, Some(_)) => (
             Verdict::Fail,
-            "carries a member of a cluster again".to_owned(),
-            "What the old one left is the new one's now: forget this task",
+            "hosts a cluster member again".to_owned(),
+            "The remaining files now belong to the new member. Discard this task",
         ),
-        (None, None) => (Verdict::Pass, "no operation, no member of a cluster".to_owned(), ""),
+        (None, None) => (Verdict::Pass, "not used by an operation or a cluster".to_owned(), ""),
     };
     Check::new("free_host", &host.name, verdict, answer, advice)
 }
@@ -224,21 +224,21 @@ fn free(host: &HostSummary) -> Check {
 /// Whether what lies there is the removed member's.
 fn whose(task: &HostTask, host: &HostSummary, found: &Result<Found, String>) -> Check {
     let path = &task.layout.conf;
-    let advice = "Look there yourself: stop it if it is the removed one, and forget this task";
+    let advice = "Check the host manually. Stop etcd if it is the removed member, then discard this task";
     let check = |verdict, answer: String| Check::new("whose_etcd", &host.name, verdict, answer, advice);
-    let Ok(found) = found else { return check(Verdict::Fail, "not seen".into()) };
+    let Ok(found) = found else { return check(Verdict::Fail, "cannot inspect the host".into()) };
     // With others that are back it can have the old quorum: that is what a fence is for. Its etcd.conf says whose it is.
     if found.serving && !task.rescued {
         return check(
             Verdict::Fail,
-            "the etcd there serves, which a removed member does not: it may be another cluster's".into(),
+            "etcd is serving requests, which a removed member cannot do; it may belong to another cluster".into(),
         );
     }
     let Some(conf) = &found.conf else {
         return if found.unit || found.data {
-            check(Verdict::Fail, "there is no configuration that says whose etcd lies here".into())
+            check(Verdict::Fail, "cannot identify this etcd: no configuration file found".into())
         } else {
-            check(Verdict::Pass, "nothing of etcd is here any more".into())
+            check(Verdict::Pass, "no etcd installation remains".into())
         };
     };
     let (name, data_dir) = (setting(conf, "name"), setting(conf, "data-dir"));
@@ -248,7 +248,7 @@ fn whose(task: &HostTask, host: &HostSummary, found: &Result<Found, String>) -> 
     let known = || found.own_tokens.iter().any(|own| own == token);
     let same_cluster = task.cluster_token.is_empty() || token == task.cluster_token || known();
     if !same_cluster {
-        let answer = format!("{path} is of a cluster with the token {token}; that of {} is another", task.cluster_name);
+        let answer = format!("{path} has cluster token {token}, which does not belong to {}", task.cluster_name);
         return check(Verdict::Fail, answer);
     }
     if name == Some(task.member.as_str()) && data_dir == Some(task.data_dir.as_str()) && own_url {
@@ -258,7 +258,7 @@ fn whose(task: &HostTask, host: &HostSummary, found: &Result<Found, String>) -> 
     check(
         Verdict::Fail,
         format!(
-            "{path} is of {}, {urls}, data in {}; removed was {}, {}, data in {}",
+            "{path} describes {}, {urls}, data in {}; the removed member was {}, {}, data in {}",
             shown(name),
             shown(data_dir),
             task.member,
@@ -277,7 +277,7 @@ fn unchanged(path: &str, found: &Found) -> Effect {
         },
         None => Condition::absent(path),
     };
-    let otherwise = format!("{path} is another one than at the review: hand over, and look whose etcd it is");
+    let otherwise = format!("{path} has changed since the review. Choose Finish manually and check which cluster this etcd belongs to");
     Effect::Guard { condition, otherwise }
 }
 

@@ -22,7 +22,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Res
     let record = record(planner, &params.cluster).await?;
     let kept = planner.inventory.key_file(&params.file).await.map_err(|why| PlanError::field("file", why))?;
     let Some(kept) = kept.filter(|kept| kept.file.cluster == params.cluster) else {
-        let why = format!("There is no file {} for this cluster (any more)", params.file);
+        let why = format!("File {} not found for this cluster", params.file);
         return Err(PlanError::field("file", why));
     };
     params.prefix = Some(kept.prefix);
@@ -78,7 +78,7 @@ pub(super) fn put_steps(
     let keep = KeysCall::Keep { file: file.clone(), why: format!("before {}", kind.name()) };
     let put = KeysCall::Put { file: file.clone(), mode, revision };
     vec![
-        bulk::step("keep", "Keep what is there now in a sealed file", target, keep, None),
+        bulk::step("keep", "Back up the current values to an encrypted file", target, keep, None),
         bulk::step("put", "Write the keys", target, put, Some(KeysCall::PutBack { file })),
     ]
 }
@@ -92,8 +92,8 @@ pub(super) fn forecast(plan: &mut Plan, told: Result<Forecast, String>) {
         }
         Err(why) => plan.checks.push(bulk::not_seen(&why)),
     }
-    plan.warnings.push("Keys that are made have no lease; those that are replaced keep theirs.".into());
-    plan.warnings.push("What is there now is kept for 7 days among the cluster's files of keys.".into());
+    plan.warnings.push("New keys are created without a lease. Overwritten keys keep their lease.".into());
+    plan.warnings.push("A backup of the current values is kept with the cluster's key files for 7 days.".into());
 }
 
 #[cfg(test)]

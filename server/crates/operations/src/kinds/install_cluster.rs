@@ -72,7 +72,7 @@ pub(super) async fn look(planner: &Planner, params: InstallParams) -> Result<See
     let survey = provision::look(planner, &params, &hosts).await;
     let params = complete(planner, params, &hosts, &survey)?;
     if planner.inventory.cluster_named(&params.name).await? {
-        let message = format!("A cluster named {} is under management; choose another name", params.name);
+        let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
     }
     let release = provision::resolve(&params, &survey).await;
@@ -133,22 +133,23 @@ pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String
     let mut warnings: Vec<String> = Tolerance::advice(params.members.len()).into_iter().collect();
     if params.scheme == Scheme::Http {
         warnings.push(format!(
-            "Plain http: whoever reaches port {} or {} on these hosts owns the cluster and its data. Let only the members, \
-             the clients and this console reach them.",
+            "The cluster uses plain HTTP. Anyone who can reach port {} or {} on these hosts has full control \
+             of the cluster and its data. Allow access only from the members, the clients and this console.",
             params.client_port, params.peer_port
         ));
     }
     for mark in params.version.marks() {
         let weight = match mark.severity {
-            Severity::DataLoss => "can lose data",
-            Severity::Avoid => "advised against",
-            Severity::Note => "good to know",
+            Severity::DataLoss => "risk of data loss",
+            Severity::Avoid => "not recommended",
+            Severity::Note => "note",
         };
         warnings.push(format!("etcd {} ({weight}): {}", params.version, mark.text));
     }
     warnings.extend(release.warnings.iter().cloned());
     if params.auto_compaction_hours == 0 {
-        warnings.push("Auto-compaction is off: somebody else has to compact (Kubernetes does), or the database grows until writes stop.".into());
+        warnings.push("Auto-compaction is disabled. Unless a client compacts the history (as Kubernetes does), the database \
+         grows until etcd rejects writes.".into());
     }
     warnings
 }
@@ -317,7 +318,7 @@ pub(crate) mod tests {
     #[test]
     fn plain_http_and_an_even_count_are_said_in_words() {
         let plan = sample_plan();
-        assert!(plan.warnings.iter().any(|w| w.contains("owns the cluster")), "{:?}", plan.warnings);
+        assert!(plan.warnings.iter().any(|w| w.contains("full control of the cluster")), "{:?}", plan.warnings);
         assert!(plan.warnings.iter().any(|w| w.contains("3.5.32")), "{:?}", plan.warnings);
     }
 }

@@ -20,18 +20,18 @@ fn compose(scene: &PlanningContext, mut params: MemberParams) -> Result<Plan, Pl
     // A single voter has nobody to hand over to: asked of itself, the rules say so.
     let proposed = scene.roster.leader.map(|leader| scene.roster.next_leader(leader).map_or(leader, |m| m.id));
     params.member = params.member.or(proposed);
-    let Some(to) = params.member else { return super::done(KIND, scene, "Move the leader".into(), &params) };
+    let Some(to) = params.member else { return super::done(KIND, scene, "Transfer leadership".into(), &params) };
     let Some(seat) = scene.seat("member", to)? else {
-        return super::done(KIND, scene, "Move the leader".into(), &params);
+        return super::done(KIND, scene, "Transfer leadership".into(), &params);
     };
     let target = scene.target();
-    let mut plan = super::done(KIND, scene, format!("{}: {} takes the lead", scene.record.name, seat.name()), &params)?;
-    plan.checks.push(scene.ruling(&seat.name(), &Change::MoveLeader(to), "Choose another voter"));
+    let mut plan = super::done(KIND, scene, format!("{}: transfer leadership to {}", scene.record.name, seat.name()), &params)?;
+    plan.checks.push(scene.ruling(&seat.name(), &Change::MoveLeader(to), "Choose another voting member"));
     let back = scene.seats.iter().find(|s| Some(s.listed.id) == scene.roster.leader);
     plan.steps = vec![
         membership::call_step(
             "move_leader",
-            &format!("{} takes the lead", seat.name()),
+            &format!("Transfer leadership to {}", seat.name()),
             &target,
             MemberCall::MoveLeader(seat.member()),
             back.map(|seat| MemberCall::MoveLeader(seat.member())),

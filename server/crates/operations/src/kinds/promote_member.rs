@@ -22,14 +22,14 @@ pub(super) async fn plan(planner: &Planner, params: MemberParams) -> Result<Plan
 
 fn compose(scene: &PlanningContext, params: &MemberParams) -> Result<Plan, PlanError> {
     let Some(id) = params.member else {
-        return Err(PlanError::field("member", "Choose the learner that gets a vote"));
+        return Err(PlanError::field("member", "Choose the learner to promote"));
     };
     let Some(seat) = scene.seat("member", id)? else {
         return super::done(KIND, scene, "Promote a learner".into(), params);
     };
     let (target, who) = (scene.target(), seat.member());
-    let mut plan = super::done(KIND, scene, format!("{}: {} becomes a voter", scene.record.name, who.name), params)?;
-    plan.checks.push(scene.ruling(&who.name, &Change::Promote(id), "Wait until it answers, or remove it"));
+    let mut plan = super::done(KIND, scene, format!("{}: promote {}", scene.record.name, who.name), params)?;
+    plan.checks.push(scene.ruling(&who.name, &Change::Promote(id), "Wait until the learner is healthy, or remove it"));
     plan.warnings.extend(Tolerance::advice(scene.voters() + 1));
     plan.warnings.extend(membership::promotion_mark(scene));
     let learners: Vec<String> = scene.learners().into_iter().filter(|name| *name != who.name).collect();
@@ -38,7 +38,7 @@ fn compose(scene: &PlanningContext, params: &MemberParams) -> Result<Plan, PlanE
         // Taking a vote away again means to remove the member, which is a plan of its own.
         membership::call_step(
             "promote",
-            &format!("{} becomes a voter", who.name),
+            &format!("Promote {} to a voting member", who.name),
             &target,
             MemberCall::Promote(who),
             None,
@@ -73,6 +73,6 @@ pub(crate) mod tests {
         let scene = sample::scene(3, &[]);
         let params = MemberParams { cluster: scene.record.id.clone(), member: Some(MemberId(2)) };
         let plan = compose(&scene, &params).expect("a plan");
-        assert!(plan.checks.iter().any(|c| c.verdict == Verdict::Fail && c.answer.contains("votes already")));
+        assert!(plan.checks.iter().any(|c| c.verdict == Verdict::Fail && c.answer.contains("is already a voter")));
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn leave(
     clients: &[String],
 ) -> Plan {
     let gone: Vec<MemberId> = leaving.iter().map(|seat| seat.listed.id).collect();
-    plan.checks.extend(rulings(scene, leaving, "Bring the others back first, or add a member before").0);
+    plan.checks.extend(rulings(scene, leaving, "Bring the other members back online, or add a member first").0);
     plan.checks.extend(leaving.iter().filter_map(|seat| host_check(seat)));
     plan.warnings = warnings(scene, leaving, &gone, clients);
     let removal = removal(scene, leaving, token);
@@ -100,7 +100,7 @@ pub(super) fn removal(scene: &PlanningContext, leaving: &[&Seat], token: &str) -
     let mut point_of_no_return = None;
     for seat in leaving {
         if Some(seat.listed.id) == scene.roster.leader {
-            let title = format!("Another voter takes the lead from {}", seat.name());
+            let title = format!("Transfer leadership away from {}", seat.name());
             steps.push(membership::call_step(
                 "step_aside",
                 &title,
@@ -110,7 +110,7 @@ pub(super) fn removal(scene: &PlanningContext, leaving: &[&Seat], token: &str) -
             ));
         }
         point_of_no_return.get_or_insert(steps.len());
-        let title = format!("etcd removes {}", seat.name());
+        let title = format!("Remove {} from the cluster", seat.name());
         let key = format!("remove_{}", seat.name());
         steps.push(membership::call_step(&key, &title, &target, MemberCall::Remove(seat.member()), None));
     }
@@ -132,12 +132,12 @@ pub(super) fn removal(scene: &PlanningContext, leaving: &[&Seat], token: &str) -
             open.iter().cloned().map(|part| Action::from(effect(part))).collect()
         };
         let part = Part { actions: each(Effect::LeaveHostTask), undo: each(Effect::CloseHostTask) };
-        let title = "Its host's part stays open until the host is back";
+        let title = "Schedule the host cleanup for when the host is back online";
         steps.push(Step::of("leave_task", title, vec![Lane::at(target.place(), part)]));
     }
     let lanes: Vec<Lane> = leaving.iter().filter_map(|seat| rest_lane(scene, seat, token)).collect();
     if !lanes.is_empty() {
-        steps.push(Step::of("lay_to_rest", "Stop and disable its etcd, set its data aside", lanes));
+        steps.push(Step::of("lay_to_rest", "Stop and disable etcd, and move its data aside", lanes));
     }
     Removal { steps, hosts, point_of_no_return }
 }
@@ -170,15 +170,15 @@ fn host_part(scene: &PlanningContext, seat: &Seat, token: &str) -> Option<HostPa
 
 /// Whether its host can be laid to rest.
 fn host_check(seat: &Seat) -> Option<Check> {
-    let gone = "It is removed from the cluster all the same";
+    let gone = "The member is still removed from the cluster";
     let (why, advice) = match (&seat.reached, seat.record.as_ref().map(ClusterMemberRecord::can_rest)) {
-        (_, Some(Err(why))) => (why, format!("{gone}; stop its etcd yourself, so that it does not come back")),
+        (_, Some(Err(why))) => (why, format!("{gone}. Stop its etcd manually so that it does not restart")),
         (Err(why), _) if seat.host.is_some() => {
-            let later = "Once its host is back, the console stops and disables etcd there and sets its data aside";
+            let later = "When its host is back online, the console stops and disables etcd and moves the data aside";
             (why.clone(), format!("{gone}. {later}"))
         }
         (Err(why), _) => {
-            (why.clone(), format!("{gone}. When its host is back, run there: systemctl disable --now etcd.service"))
+            (why.clone(), format!("{gone}. When its host is back online, run this command on it: systemctl disable --now etcd.service"))
         }
         (Ok(()), _) => return None,
     };
@@ -191,7 +191,7 @@ fn warnings(scene: &PlanningContext, leaving: &[&Seat], gone: &[MemberId], clien
     if voters > 0 {
         warnings.extend(Tolerance::advice(scene.voters().saturating_sub(voters)));
     }
-    warnings.push(format!("From now on clients use: {}", membership::endpoints(scene, gone, &[])));
+    warnings.push(format!("New client endpoints: {}", membership::endpoints(scene, gone, &[])));
     warnings.extend_from_slice(clients);
     warnings
 }
@@ -200,7 +200,7 @@ fn warnings(scene: &PlanningContext, leaving: &[&Seat], gone: &[MemberId], clien
 pub(super) async fn clients_of(scene: &PlanningContext, leaving: &[&Seat]) -> Vec<String> {
     let found = join_all(leaving.iter().map(|seat| clients(scene, seat))).await;
     let said = |(seat, clients): (&&Seat, Vec<String>)| {
-        (!clients.is_empty()).then(|| format!("Connected to {} right now: {}", seat.name(), clients.join(", ")))
+        (!clients.is_empty()).then(|| format!("Clients currently connected to {}: {}", seat.name(), clients.join(", ")))
     };
     leaving.iter().zip(found).filter_map(said).collect()
 }

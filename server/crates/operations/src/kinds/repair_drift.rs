@@ -43,22 +43,22 @@ fn compose(inspection: &Inspection, params: &RepairParams) -> Result<Plan, PlanE
             }
             Ok(None) => {}
             Err(why) => {
-                let (answer, advice) = (format!("stays as it is: {why}"), "Mend it by hand, or leave it");
+                let (answer, advice) = (format!("cannot be repaired: {why}"), "Repair this member manually, or leave it unchanged");
                 plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Warn, answer, advice));
             }
         }
     }
     if lanes.is_empty() {
-        let answer = "everything that a repair can mend is as expected";
-        plan.checks.push(Check::new("drift", "", Verdict::Fail, answer, "There is nothing to do"));
+        let answer = "no repairable drift found";
+        plan.checks.push(Check::new("drift", "", Verdict::Fail, answer, "No repair is needed"));
     }
     let target = scene.target();
     plan.steps = vec![
-        Step::of("repair", "Write the files as they should be", lanes),
+        Step::of("repair", "Write the expected configuration files", lanes),
         membership::verify_step(&target, &scene.down(), &scene.learners(), &params.token),
     ];
     plan.warnings
-        .push("Members read their configuration when they start: restart them one at a time afterwards.".into());
+        .push("Members read their configuration only at startup. Run a rolling restart afterwards.".into());
     Ok(plan)
 }
 
@@ -68,7 +68,7 @@ fn lane(inspection: &Inspection, i: usize, seat: &Seat, token: &str) -> Result<O
         return Err(config.problem);
     }
     let drifts = |what: &str| config.drift.iter().any(|d| d.what == what && d.repairable);
-    let facts = inspection.found[i].facts.as_ref().ok_or("its host was not reached")?;
+    let facts = inspection.found[i].facts.as_ref().ok_or("host unreachable")?;
     let root = Ownership::new("root", "root", 0o644);
     let mut part = Part::default();
     // A file whose owner alone drifted is written as it is.
@@ -102,7 +102,7 @@ fn lane(inspection: &Inspection, i: usize, seat: &Seat, token: &str) -> Result<O
     if part == Part::default() {
         return Ok(None);
     }
-    let place = seat.place().ok_or("its host was not reached")?;
+    let place = seat.place().ok_or("host unreachable")?;
     let (note, never) = begun(token, "repair");
     Ok(Some(Lane { undo_unless: Some(never), ..Lane::at(place, note.then(part)) }))
 }

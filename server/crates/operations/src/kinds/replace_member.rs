@@ -57,7 +57,7 @@ fn compose(
 ) -> Result<Plan, PlanError> {
     let new = &params.replacement;
     let same = seat.name() == new.name && seat.host.as_ref().is_some_and(|host| host.id == new.host);
-    let by = if same { "on the same host".to_owned() } else { format!("by {}", new.name) };
+    let by = if same { "on the same host".to_owned() } else { format!("with {}", new.name) };
     let title = format!("{}: replace {} {by}", scene.record.name, seat.name());
     let mut plan = super::done(KIND, scene, title, params)?;
     // etcd changes members under this alarm, and nothing else mends its cause.
@@ -70,17 +70,18 @@ fn compose(
     if leaving.len() > 1 {
         let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
         plan.warnings.push(format!(
-            "etcd {} adds no member while any voter is down, so all of {} are removed; add the others again afterwards",
+            "etcd {} cannot add a member while any voting member is down, so the plan removes all of these \
+             members: {}. Add the others again afterwards",
             scene.version(),
             names.join(", ")
         ));
     }
     let gone: Vec<MemberId> = leaving.iter().map(|seat| seat.listed.id).collect();
     let endpoints = membership::endpoints(scene, &gone, &joining.client_urls());
-    plan.warnings.push(format!("From then on clients use: {endpoints}"));
+    plan.warnings.push(format!("New client endpoints: {endpoints}"));
     if corrupt {
-        let why = "It names the member that is replaced; clear the alarm afterwards";
-        membership::let_through(&mut plan, why, "Once the new member has its vote", &endpoints);
+        let why = "The alarm names the member being replaced. Disarm the alarm afterwards";
+        membership::let_through(&mut plan, why, "After the new member is promoted", &endpoints);
     }
     let removal = remove_member::removal(scene, leaving, &params.token);
     plan.point_of_no_return = Some(removal.point_of_no_return);
@@ -126,27 +127,28 @@ fn death(seat: &Seat, corrupt: bool) -> Check {
     let (verdict, answer, advice) = match (seat.standing.healthy, &seat.reached) {
         (true, _) if corrupt => (
             Verdict::Warn,
-            "it answers, and etcd found its data corrupt".to_owned(),
-            "Be sure that it is this one, because a check can believe a bad leader: etcdctl endpoint hashkv --cluster",
+            "member is reachable, but etcd reports its data as corrupt".to_owned(),
+            "Confirm that this is the corrupt member, because a corrupt leader can mislead the check: etcdctl \
+             endpoint hashkv --cluster",
         ),
         (true, _) => (
             Verdict::Fail,
-            "it answers and follows the leader".to_owned(),
-            "A healthy member is not replaced: add another one first, then remove this one",
+            "member is healthy and follows the leader".to_owned(),
+            "A healthy member cannot be replaced. Add a new member first, then remove this member",
         ),
         (false, Ok(())) => (
             Verdict::Warn,
-            "no answer as a member; its host answers".to_owned(),
-            "Try to start etcd there first; this plan stops it for good and sets its data aside",
+            "member is unreachable, but its host is reachable".to_owned(),
+            "Try to start etcd on the host first. This plan stops it permanently and moves its data aside",
         ),
-        (false, Err(why)) => (Verdict::Pass, format!("no answer as a member, and none from its host: {why}"), ""),
+        (false, Err(why)) => (Verdict::Pass, format!("member and host are both unreachable: {why}"), ""),
     };
     Check::new("death", seat.name(), verdict, answer, advice)
 }
 
 /// The rules asked for each removal after the one before it, and for the learner at the end.
 fn rulings(scene: &PlanningContext, leaving: &[&Seat]) -> Vec<Check> {
-    let advice = "Bring members back first";
+    let advice = "Bring the other members back online first";
     let (mut checks, left) = remove_member::rulings(scene, leaving, advice);
     checks.push(membership::ruling(&left, "", &Change::AddLearner, advice));
     checks

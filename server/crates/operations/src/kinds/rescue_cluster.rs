@@ -47,7 +47,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     super::token(planner, &mut params.token)?;
     let record = membership::record(planner, &params.cluster).await?;
     if record.token == params.token {
-        return Err(PlanError::field("token", "The cluster has this token: a rescued one needs another"));
+        return Err(PlanError::field("token", "The cluster already uses this token. Quorum recovery requires a new token"));
     }
     let left = look::look(planner, &record, &params.token, &params.unfenced).await?;
     let way = match params.way.take() {
@@ -93,7 +93,8 @@ fn best_way(left: &Left) -> Result<RescueWay, PlanError> {
     let best = ways.into_iter().find(|out| out.refused.is_empty() && open(&out.way));
     best.map(|out| out.way).ok_or_else(|| {
         let why =
-            "No data of a survivor can be used, and there is no good snapshot of this cluster: name one, or upload one";
+            "No surviving member has usable data, and this cluster has no valid snapshot. Select or upload a \
+             snapshot";
         PlanError::field("way", why)
     })
 }
@@ -139,17 +140,17 @@ fn fate<'a>(left: &'a Left, member: &ClusterMemberRecord) -> Fate<'a> {
         return Fate::Unfenced(site, why);
     }
     if let Some(why) = survivor.and_then(Survivor::unread) {
-        return Fate::LeftOut(site, format!("its data could not be read: {why}"));
+        return Fate::LeftOut(site, format!("cannot read its data: {why}"));
     }
     match &site.found {
         Err(why) => Fate::LeftOut(site, why.clone()),
-        Ok(found) if found.owner.is_empty() => Fate::LeftOut(site, format!("there is no {}", member.data_dir)),
-        Ok(found) if found.used => Fate::LeftOut(site, "an earlier operation used this token there".into()),
+        Ok(found) if found.owner.is_empty() => Fate::LeftOut(site, format!("{} not found", member.data_dir)),
+        Ok(found) if found.used => Fate::LeftOut(site, "an earlier operation already used this token on the host".into()),
         Ok(found) => match (found.etcd, found.etcdutl_version) {
             (Some(etcd), Some(utl)) if etcd == utl => Fate::GoesOn(site, found),
-            (Some(etcd), Some(utl)) => Fate::LeftOut(site, format!("etcdutl is {utl}, etcd {etcd}")),
-            (Some(_), None) => Fate::LeftOut(site, "there is no etcdutl".into()),
-            (None, _) => Fate::LeftOut(site, "no etcd was found there".into()),
+            (Some(etcd), Some(utl)) => Fate::LeftOut(site, format!("etcdutl version {utl} does not match etcd version {etcd}")),
+            (Some(_), None) => Fate::LeftOut(site, "etcdutl not found".into()),
+            (None, _) => Fate::LeftOut(site, "etcd not found".into()),
         },
     }
 }
@@ -182,7 +183,7 @@ fn compose(
                     works.push(Work { site, found, open, closed, begin });
                 }
                 Err(why) => {
-                    let advice = "Repair its etcd.conf first; its page shows what differs";
+                    let advice = "Repair the member's etcd.conf first. The member page shows the drift";
                     checks.push(Check::new("etcd_conf", &member.name, Verdict::Fail, why, advice));
                 }
             },
@@ -235,7 +236,7 @@ fn compose(
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
-        title: format!("Rescue {} from {}", record.name, checks::source_words(way, left, chosen)),
+        title: format!("Recover {} from {}", record.name, checks::source_words(way, left, chosen)),
         params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
         cluster: Some(record.id.clone()),
         cluster_name: record.name.clone(),

@@ -36,7 +36,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
     super::token(planner, &mut params.token)?;
     let record = membership::record(planner, &params.cluster).await?;
     if record.token == params.token {
-        return Err(PlanError::field("token", "The cluster has this token: a restored one needs another"));
+        return Err(PlanError::field("token", "The cluster already uses this token. A restore requires a new token"));
     }
     let snapshot = restoring::snapshot(planner, &params.snapshot).await?;
     let (live, sites) = tokio::join!(look::live(planner, &record), look::sites(planner, &record, &params.token));
@@ -71,7 +71,7 @@ fn compose(
                 works.push(Work { site, found, open, closed, begin });
             }
             Err(why) => {
-                let advice = "Repair its etcd.conf first; its page shows what differs";
+                let advice = "Repair the member's etcd.conf first. The member page shows the drift";
                 checks.push(Check::new("etcd_conf", &site.member.name, Verdict::Fail, why, advice));
             }
         }
@@ -152,21 +152,22 @@ pub(super) fn confs(
 ) -> Result<(String, String), String> {
     if is_found_by_discovery(conf) {
         return Err(
-            "its cluster is found by a discovery service, which etcd does not take beside initial-cluster".into()
+            "etcd.conf uses a discovery service, which cannot be combined with initial-cluster".into()
         );
     }
     if setting(conf, "force-new-cluster").is_some_and(|value| value != "false") {
         return Err(
-            "it has force-new-cluster, by which each start makes a cluster of this member alone: take it out".into()
+            "etcd.conf sets force-new-cluster, which creates a single-member cluster at every start; remove \
+             this setting".into()
         );
     }
     if let Some(dir) = wal_dir(conf).filter(|dir| !dir.starts_with('/')) {
-        return Err(format!("its wal-dir is {dir}, which is no whole path: where its log lies is not known"));
+        return Err(format!("wal-dir is {dir}, which is not an absolute path, so the WAL location is unknown"));
     }
     for (key, wanted) in [("name", &member.name), ("data-dir", &member.data_dir)] {
         match setting(conf, key) {
             Some(found) if found.trim_end_matches('/') == wanted.trim_end_matches('/') => {}
-            found => return Err(format!("its {key} is {}, not {wanted}", found.unwrap_or("not set"))),
+            found => return Err(format!("{key} is {}, expected {wanted}", found.unwrap_or("not set"))),
         }
     }
     let text = |value: &str| Setting::Text(value.to_owned());
@@ -182,7 +183,7 @@ pub(super) fn confs(
     let (_, port) = split_url(&member.client_url)?;
     let heard = setting(&closed, "listen-client-urls").unwrap_or_default();
     if !heard.split(',').any(|url| split_url(url).is_ok_and(|(_, found)| found == port)) {
-        return Err(format!("it does not listen on port {port}, where the console expects it"));
+        return Err(format!("the member does not listen on the expected client port {port}"));
     }
     Ok((open, closed))
 }
@@ -205,7 +206,7 @@ fn on_loopback(urls: &str) -> String {
 }
 
 pub(super) fn unknown(name: &str) -> Check {
-    let (answer, advice) = ("the console does not know its host", "Add its host; a restore takes all members or none");
+    let (answer, advice) = ("host not registered", "Add the member's host. A restore must include all members");
     Check::new("contact", name, Verdict::Fail, answer, advice)
 }
 
@@ -215,13 +216,13 @@ pub(super) fn members_check(record: &ClusterRecord, live: &Live) -> Check {
     let (verdict, answer, advice) = match &live.confirmed {
         Err(_) if live.revision.is_none() => (
             Verdict::Warn,
-            format!("no member answers; the console expects {}", names.join(", ")),
-            "Be sure that these are the cluster's members, and that no other etcd of it runs anywhere",
+            format!("no member is reachable; the inventory lists {}", names.join(", ")),
+            "Make sure that this member list is complete and that no other member of this cluster is running",
         ),
         Err(why) => (
             Verdict::Warn,
-            format!("{why}; the console expects {}", names.join(", ")),
-            "Be sure that these are the cluster's members, and that no other etcd of it runs anywhere",
+            format!("{why}; the inventory lists {}", names.join(", ")),
+            "Make sure that this member list is complete and that no other member of this cluster is running",
         ),
         Ok(seen) => {
             let expected = |urls: &[String]| record.members.iter().any(|m| urls.contains(&m.peer_url));
@@ -229,11 +230,11 @@ pub(super) fn members_check(record: &ClusterRecord, live: &Live) -> Check {
             let gone =
                 record.members.iter().filter(|m| !seen.list.members.iter().any(|l| l.peer_urls.contains(&m.peer_url)));
             match strangers + gone.count() {
-                0 => (Verdict::Pass, format!("a majority confirms {}", names.join(", ")), ""),
+                0 => (Verdict::Pass, format!("member list confirmed by a quorum: {}", names.join(", ")), ""),
                 _ => (
                     Verdict::Fail,
-                    format!("the cluster confirms other members than {}", names.join(", ")),
-                    "Let the console follow the members first: open the cluster's page and adopt what is there",
+                    format!("the cluster's member list differs from the inventory ({})", names.join(", ")),
+                    "Update the inventory first: open the cluster page and adopt the current members",
                 ),
             }
         }
@@ -247,23 +248,23 @@ fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
     let found = match &site.found {
         Ok(found) => found,
         Err(why) => {
-            let advice = "A restore takes all members or none: mend this, or rescue the cluster without it";
+            let advice = "A restore must include all members. Fix this problem, or use quorum recovery without this member";
             return vec![check("contact", Verdict::Fail, why.clone(), advice)];
         }
     };
-    let state = if found.ran { "reached; its etcd runs" } else { "reached; its etcd does not run" };
+    let state = if found.ran { "reachable; etcd is running" } else { "reachable; etcd is not running" };
     let mut checks = vec![check("contact", Verdict::Pass, state.into(), "")];
     match (found.etcd, found.etcdutl_version) {
-        (None, _) => checks.push(check("version", Verdict::Fail, "no etcd was found there".into(), "Install it first")),
+        (None, _) => checks.push(check("version", Verdict::Fail, "etcd not found".into(), "Install etcd first")),
         (Some(etcd), utl) => {
             checks.push(restoring::version_check(name, snapshot, etcd, bump));
-            let advice = "Put etcdutl of the same release beside etcd";
+            let advice = "Install etcdutl from the same release next to etcd";
             checks.push(match utl {
                 Some(utl) if utl == etcd => {
                     check("etcdutl", Verdict::Pass, format!("etcdutl {utl} at {}", found.etcdutl), "")
                 }
-                Some(utl) => check("etcdutl", Verdict::Fail, format!("etcdutl is {utl}, etcd {etcd}"), advice),
-                None => check("etcdutl", Verdict::Fail, "there is no etcdutl".into(), advice),
+                Some(utl) => check("etcdutl", Verdict::Fail, format!("etcdutl version {utl} does not match etcd version {etcd}"), advice),
+                None => check("etcdutl", Verdict::Fail, "etcdutl not found".into(), advice),
             });
         }
     }
@@ -271,33 +272,33 @@ fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
     checks.push(restoring::staging_check(name, snapshot.bytes.0, found.staging));
     checks.extend(found.v2_check(name));
     if found.owner.is_empty() {
-        let answer = format!("there is no {}", site.member.data_dir);
-        checks.push(check("data_dir", Verdict::Fail, answer, "Make it, and give it to the user that etcd runs as"));
+        let answer = format!("{} not found", site.member.data_dir);
+        checks.push(check("data_dir", Verdict::Fail, answer, "Create the directory and make the etcd service user its owner"));
     }
     if found.held {
-        let answer = "an operation that has not ended keeps its etcd from starting".to_owned();
-        let advice = "A restore lifts that at its end; an undo leaves it as it is now";
+        let answer = "an unfinished operation blocks etcd from starting".to_owned();
+        let advice = "A completed restore removes the block. A rollback leaves it in place";
         checks.push(check("held", Verdict::Warn, answer, advice));
     }
     if found.used {
-        let answer = "an earlier operation used this token here".to_owned();
-        checks.push(check("token_used", Verdict::Fail, answer, "Leave the token out and one is generated"));
+        let answer = "an earlier operation already used this token on the host".to_owned();
+        checks.push(check("token_used", Verdict::Fail, answer, "Omit the token to generate a new one"));
     }
     checks
 }
 
 fn warnings(record: &ClusterRecord, params: &RestoreInPlaceParams, snapshot: &Snapshot, live: &Live) -> Vec<String> {
     let mut warnings = vec![
-        format!("{}: {} serves nobody until a person opens it again.", all_stop(record.members.len()), record.name),
+        format!("{}: {} is unavailable until you open it to clients again.", all_stop(record.members.len()), record.name),
         restoring::loss_words(snapshot, live.revision),
         restoring::bump_words(params.bump),
-        "Stop the clients before (Kubernetes: the API servers; Patroni: patronictl pause), and restart them afterwards: \
-         leases and locks are as old as the snapshot."
+        "Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and restart them \
+         afterwards, because leases and locks revert to their state in the snapshot."
             .to_owned(),
     ];
     if snapshot.cluster.as_ref() != Some(&record.id) {
         let of = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
-        warnings.push(format!("This snapshot is not of {}: it is of {of}.", record.name));
+        warnings.push(format!("This snapshot was not taken from {}. It is from {of}.", record.name));
     }
     warnings.extend(restoring::users_words(record));
     warnings.extend(Tolerance::advice(record.members.len()));

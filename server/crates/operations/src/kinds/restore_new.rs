@@ -77,8 +77,8 @@ fn compose(
     if install.source == BinarySource::Installed {
         checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, seen)| {
             let has = seen.facts.as_ref().ok()?.etcd.binaries.iter().any(|(name, _)| name == "etcdutl");
-            let advice = "Put etcdutl of the same release beside etcd, or let the release be brought";
-            (!has).then(|| Check::new("etcdutl", &host.name, Verdict::Fail, "there is no etcdutl", advice))
+            let advice = "Install etcdutl from the same release next to etcd, or install etcd from a release archive";
+            (!has).then(|| Check::new("etcdutl", &host.name, Verdict::Fail, "etcdutl not found", advice))
         }));
     }
     checks.push(apart(&target, install, others));
@@ -111,10 +111,10 @@ fn apart(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecor
     };
     match others.iter().find(shares) {
         Some(other) => {
-            let answer = format!("{} has one of these peer URLs or this token", other.name);
-            Check::new("apart", "", Verdict::Fail, answer, "Choose other hosts or ports, and leave the token out")
+            let answer = format!("{} already uses this token or one of these peer URLs", other.name);
+            Check::new("apart", "", Verdict::Fail, answer, "Choose other hosts or ports, and omit the token")
         }
-        None => Check::new("apart", "", Verdict::Pass, "no other cluster has these peer URLs or this token", ""),
+        None => Check::new("apart", "", Verdict::Pass, "no other cluster uses this token or these peer URLs", ""),
     }
 }
 
@@ -122,7 +122,8 @@ fn apart(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecor
 fn restorer(source: &BinarySource, etcdutl: &str) -> Part {
     let guard = Effect::Guard {
         condition: Condition::exists(etcdutl),
-        otherwise: "the packages bring no etcdutl, which restores: undo, and let the release be downloaded".into(),
+        otherwise: "the packages do not include etcdutl, which the restore requires. Roll back and install etcd from a \
+         release archive".into(),
     };
     let actions = if *source == BinarySource::Package { vec![guard.into()] } else { Vec::new() };
     Part { actions, undo: Vec::new() }
@@ -134,7 +135,7 @@ fn steps(params: &RestoreNewParams, hosts: &Provision<'_>, target: &ClusterTarge
     let work = |work: fn(_) -> SnapshotWork| vec![Effect::Snapshot(work(named.clone())).into()];
     let part = Part { actions: work(SnapshotWork::Fetch), undo: work(SnapshotWork::Release) };
     let mut steps = hosts.until_configuration();
-    steps.push(Step::of("fetch", "Read the snapshot out of the vault", vec![Lane::at(target.place(), part)]));
+    steps.push(Step::of("fetch", "Fetch the snapshot from backup storage", vec![Lane::at(target.place(), part)]));
     let members: Vec<String> = target.members.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
     let members = members.join(",");
     let owner = format!("{0}:{0}", accounts::USER);
@@ -158,32 +159,32 @@ fn steps(params: &RestoreNewParams, hosts: &Provision<'_>, target: &ClusterTarge
         })
     };
     let restorer = restorer(&install.source, &etcdutl);
-    steps.push(hosts.step("prepare", "Bring the snapshot and restore it", |site| {
+    steps.push(hosts.step("prepare", "Upload and restore the snapshot", |site| {
         of(site, &|begin| {
             let part = restorer.clone().then(begin.prepare(&named, sealed));
             Lane { unless: Some(begin.prepared()), ..site.lane(part) }
         })
     }));
-    steps.push(hosts.step("write_files", "Write etcd.conf, the unit and its drop-in", |site| {
+    steps.push(hosts.step("write_files", "Write etcd.conf, the systemd unit and its drop-in", |site| {
         hosts.configure(site, &install_cluster::existing_conf(site, install, target))
     }));
-    steps.push(hosts.step("place", "Put the restored data in its place", |site| {
+    steps.push(hosts.step("place", "Move the restored data into place", |site| {
         of(site, &|begin| hosts.placing(site, begin.place()))
     }));
-    steps.push(hosts.step("start", "Enable and start etcd on all at once", |site| hosts.start_restored(site)));
+    steps.push(hosts.step("start", "Enable and start etcd on all hosts", |site| hosts.start_restored(site)));
     steps.push(install_cluster::agreement(target));
     steps.extend(snapshot.content.as_ref().map(|content| {
         let at = restoring::begins_at(snapshot, params.bump);
         let guards = target.members.iter().map(|m| content_guard(target, &m.name, content, at)).collect();
         let part = Part { actions: guards, undo: Vec::new() };
-        let title = "Every member has exactly what the snapshot had";
+        let title = "Verify that every member matches the snapshot";
         Step::of("content", title, vec![Lane::at(target.place(), part)])
     }));
     let clear = Part { actions: vec![Inherited::of(snapshot, install.quota.0).clear(target).into()], undo: Vec::new() };
-    steps.push(Step::of("clear_alarms", "Clear inherited alarms", vec![Lane::at(target.place(), clear)]));
+    steps.push(Step::of("clear_alarms", "Disarm inherited alarms", vec![Lane::at(target.place(), clear)]));
     steps.push(install_cluster::verify(&hosts.sites, install, target));
     steps.extend(hosts.remove_archives());
-    steps.push(hosts.step("tidy", "What is left over goes", |site| {
+    steps.push(hosts.step("tidy", "Remove temporary files", |site| {
         of(site, &|begin| site.lane(Part { actions: begin.tidy(), undo: Vec::new() }))
     }));
     let mut last = install_cluster::registration(install, target);

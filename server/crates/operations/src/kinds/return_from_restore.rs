@@ -43,7 +43,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ReturnParams) -> Result<
     }
     quorate_domain::names::check_name(&params.restored).map_err(|why| PlanError::field("restored", why))?;
     if [&params.restored, &record.token].contains(&&params.token) {
-        return Err(PlanError::field("token", "An earlier operation has this token: leave it out"));
+        return Err(PlanError::field("token", "An earlier operation already used this token. Omit the token"));
     }
     let (live, sites) = tokio::join!(look::live(planner, &record), look::sites(planner, &record, &params.restored));
     let (sites, elsewhere) = sites?;
@@ -93,7 +93,7 @@ fn compose(
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
-        title: format!("Return {} to what it was before its restore", record.name),
+        title: format!("Revert the restore of {}", record.name),
         params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
         cluster: Some(record.id.clone()),
         cluster_name: record.name.clone(),
@@ -127,16 +127,16 @@ fn work<'a>(site: &'a Site, kept: &'a Kept, params: &'a ReturnParams) -> Option<
 
 fn site_check(site: &Site, kept: &Kept) -> Check {
     let name = &site.host.name;
-    let advice = "All members return or none: mend this first";
+    let advice = "The revert must include all members. Fix this problem first";
     match (&site.found, &kept.conf) {
         (Err(why), _) => Check::new("contact", name, Verdict::Fail, why, advice),
         (Ok(found), _) if !found.kept => {
-            Check::new("kept", name, Verdict::Fail, "the data that was set aside is not there any more", advice)
+            Check::new("kept", name, Verdict::Fail, "pre-restore data not found", advice)
         }
         (Ok(_), None) => {
-            Check::new("kept", name, Verdict::Fail, "the etcd.conf of before is not there any more", advice)
+            Check::new("kept", name, Verdict::Fail, "pre-restore etcd.conf not found", advice)
         }
-        (Ok(_), Some(_)) => Check::new("kept", name, Verdict::Pass, "data and etcd.conf of before are there", ""),
+        (Ok(_), Some(_)) => Check::new("kept", name, Verdict::Pass, "pre-restore data and etcd.conf found", ""),
     }
 }
 
@@ -145,8 +145,8 @@ fn site_check(site: &Site, kept: &Kept) -> Check {
 fn another_size(record: &ClusterRecord, kept: &Kept) -> Option<Check> {
     let members = setting(kept.conf.as_deref()?, "initial-cluster")?.split(',').count();
     (members > record.members.len()).then(|| {
-        let answer = format!("what was set aside is of {members} members, the cluster has {}", record.members.len());
-        let advice = "Only what a restore of these same members set aside can be brought back";
+        let answer = format!("the saved data is from a cluster of {members} members, but this cluster has {}", record.members.len());
+        let advice = "Only a restore of the same members can be reverted";
         Check::new("same_members", "", Verdict::Fail, answer, advice)
     })
 }
@@ -154,14 +154,15 @@ fn another_size(record: &ClusterRecord, kept: &Kept) -> Option<Check> {
 fn warnings(record: &ClusterRecord, live: &Live, revision: Option<u64>) -> Vec<String> {
     let lost = match (live.revision, revision) {
         (Some(now), Some(then)) if now.0 >= then => {
-            format!("Everything written since the restore is lost: {}.", counted(now.0 - then, "revision"))
+            format!("All writes since the restore will be lost ({}).", counted(now.0 - then, "revision"))
         }
-        _ => "Everything written since the restore is lost.".to_owned(),
+        _ => "All writes since the restore will be lost.".to_owned(),
     };
     vec![
-        format!("{}: {} serves nobody meanwhile.", all_stop(record.members.len()), record.name),
+        format!("{}: {} is unavailable during the revert.", all_stop(record.members.len()), record.name),
         lost,
-        "Revisions go back to where they were: whoever watches keys (Kubernetes, Patroni, caches) must be restarted."
+        "The revision returns to its pre-restore value. Restart all clients that watch keys (Kubernetes, \
+         Patroni, caches)."
             .into(),
     ]
 }
@@ -184,29 +185,29 @@ fn steps(record: &ClusterRecord, params: &ReturnParams, live: &Live, works: &[Wo
         // The undo comes last: what was restored is back, and is seen to be.
         let back = live.confirmed.is_ok().then(|| membership::agree(&target, &[]));
         let part = Part { actions: live.answering.iter().map(save).collect(), undo: back.into_iter().collect() };
-        let mut step = console("save", "Take a snapshot of every voter that answers", part);
+        let mut step = console("save", "Take a snapshot of every reachable voting member", part);
         step.skippable = true;
         steps.push(step);
     }
-    steps.push(each("hold", "Keep etcd from starting on every host, also after a reboot", &|work| {
+    steps.push(each("hold", "Block etcd from starting on every host, even after a reboot", &|work| {
         hold::hold_part(work.unit(), work.found.before())
     }));
     if live.answering.len() > 1 {
-        steps.push(each("stop_followers", "Stop the followers before their leader", &|work| {
+        steps.push(each("stop_followers", "Stop the followers before the leader", &|work| {
             restore::stop_follower(&target, &work.site.member)
         }));
     }
-    steps.push(each("stop", "Stop all members, and see that they have stopped", &|work| Part {
+    steps.push(each("stop", "Stop all members and verify that they have stopped", &|work| Part {
         actions: work.stop(),
         undo: Vec::new(),
     }));
-    steps.push(each("set_aside", "Set the restored data aside", &|work| work.begin.set_aside()));
-    steps.push(each("bring_back", "Bring the data of before back", &|work| work.begin.bring_back(&params.restored)));
-    steps.push(each("configure", "Write the etcd.conf of before", &|work| {
+    steps.push(each("set_aside", "Move the restored data aside", &|work| work.begin.set_aside()));
+    steps.push(each("bring_back", "Move the pre-restore data back into place", &|work| work.begin.bring_back(&params.restored)));
+    steps.push(each("configure", "Write the pre-restore etcd.conf", &|work| {
         let found = work.found;
         files::put(&found.conf_path, &found.conf_ownership, work.conf, Some(&found.conf), &params.token)
     }));
-    steps.push(each("start", "Lift the holds and start all members at once", &|work| Part {
+    steps.push(each("start", "Unblock etcd and start all members", &|work| Part {
         actions: [hold::lift(work.unit()), hold::start(work.unit())].concat(),
         undo: [hold::hold(work.unit()), work.stop()].concat(),
     }));
@@ -214,7 +215,7 @@ fn steps(record: &ClusterRecord, params: &ReturnParams, live: &Live, works: &[Wo
     let before = works.first().and_then(|work| setting(work.conf, "initial-cluster-token")).unwrap_or_default();
     let token = |token: &str| vec![ClusterUpdate::token(token)];
     let part = Part { actions: token(before), undo: token(&record.token) };
-    steps.push(console("note", "The console knows the token of before", part));
+    steps.push(console("note", "Record the pre-restore cluster token", part));
     steps
 }
 

@@ -36,8 +36,8 @@ fn compose(scene: &PlanningContext, params: &RestartParams) -> Result<Plan, Plan
         if let Some(place) = seat.place() {
             plan.steps.push(membership::restart_step(&target, &down, seat, place, outage));
         } else {
-            let why = seat.reached.clone().err().unwrap_or_else(|| "its host is not known".into());
-            let advice = "Mend the connection to its host, or leave this member out";
+            let why = seat.reached.clone().err().unwrap_or_else(|| "host not registered".into());
+            let advice = "Fix the connection to the host, or exclude this member";
             plan.checks.push(Check::new("contact", seat.name(), Verdict::Fail, why, advice));
         }
     }

@@ -30,7 +30,7 @@ const AT_ONCE: usize = 32;
 /// So many keys of before may be needed yet when another one is made: sshd gives up on whoever offers many (MaxAuthTries).
 const MOST_BEFORE: usize = 1;
 /// What to do about hosts that are left behind.
-const LATER: &str = "It stays with the key before; once it is reached, finish under Settings, SSH keys";
+const LATER: &str = "This host keeps the previous key. When it is reachable, finish the rotation under Settings, SSH keys";
 
 const KIND: OperationKind = OperationKind::RotateSshKey;
 
@@ -46,7 +46,7 @@ pub(super) async fn plan(planner: &Planner, params: RotateSshKeyParams) -> Resul
     if params.finish && before.is_empty() {
         return Err(PlanError::field(
             "finish",
-            "Every host knows the console's present key; nothing is left to finish",
+            "All hosts already use the console's current key. There is no rotation to finish",
         ));
     }
     let (own, others): (Vec<_>, Vec<_>) =
@@ -83,8 +83,8 @@ fn compose(
     let on = if reached.is_empty() { String::new() } else { format!(" on {}", counted(reached.len() as u64, "host")) };
     let mut checks: Vec<Check> = seen.iter().map(reach).collect();
     if !params.finish && before.len() > MOST_BEFORE {
-        let answer = format!("{} of before are needed yet", counted(before.len() as u64, "key"));
-        let advice = "Finish the rotations of before under Settings, SSH keys, or forget hosts that are gone for good";
+        let answer = format!("{} still in use", counted(before.len() as u64, "previous key"));
+        let advice = "Finish the earlier rotations under Settings, SSH keys, or remove decommissioned hosts from the console";
         checks.insert(0, Check::new("keys_before", "", Verdict::Fail, answer, advice));
     }
     Ok(Plan {
@@ -118,22 +118,22 @@ fn steps(finish: bool, hosts: &[&HostSummary]) -> Vec<Step> {
         (!lanes.is_empty()).then(|| Step::of(key, title, lanes))
     };
     let renew =
-        || here("renew", "Make a new key, and keep the one before", part(SshKeyWork::Renew, Some(SshKeyWork::Return)));
+        || here("renew", "Generate a new key and keep the previous key", part(SshKeyWork::Renew, Some(SshKeyWork::Return)));
     let (present, before) = (WhichKey::Present, WhichKey::Before);
     let mut steps: Vec<Step> = (!finish).then(renew).into_iter().collect();
-    let title = "Put the new key beside the old one, and log in with it alone";
+    let title = "Add the new key to each host and test the login";
     steps.extend(on_hosts("let_in", title, SshKeyWork::LetIn(present), SshKeyWork::ShutOut(present)));
-    let title = "Take the old key out where the new one opens";
+    let title = "Remove the previous key from hosts that accept the new key";
     steps.extend(on_hosts("shut_out", title, SshKeyWork::ShutOut(before), SshKeyWork::LetIn(before)));
-    steps.push(here("forget", "Forget the old key unless a host needs it", part(SshKeyWork::Forget, None)));
+    steps.push(here("forget", "Delete the previous key unless a host still needs it", part(SshKeyWork::Forget, None)));
     steps
 }
 
 fn reach(seen: &Seen) -> Check {
     let host = &seen.host;
     let (verdict, answer, advice) = match (&seen.refused, &host.trust) {
-        (None, _) => (Verdict::Pass, format!("{} is entered", host.target()), ""),
-        (Some(_), Trust::Waiting { .. }) => (Verdict::Warn, "nobody trusts it yet".into(), LATER),
+        (None, _) => (Verdict::Pass, format!("logged in to {}", host.target()), ""),
+        (Some(_), Trust::Waiting { .. }) => (Verdict::Warn, "host key not trusted yet".into(), LATER),
         (Some(why), _) => (Verdict::Warn, beside(&host.name, why.clone()), LATER),
     };
     Check::new("entered", host.name.as_str(), verdict, answer, advice)
@@ -142,13 +142,14 @@ fn reach(seen: &Seen) -> Check {
 fn warnings(finish: bool, others: &[HostSummary]) -> Vec<String> {
     let mut warnings = Vec::new();
     if !finish {
-        let copies = "A console that is restored from a copy of before this knows the old key only, which hosts accept no more. Where copies \
-                      are made by themselves, a new one is made at once; otherwise make one afterwards.";
+        let copies = "Console backups taken before this rotation contain only the previous key, which the hosts will no \
+         longer accept. If automatic console backups are enabled, a new backup is taken immediately. \
+         Otherwise, take one afterwards.";
         warnings.push(copies.to_owned());
     }
     if !others.is_empty() {
         let names: Vec<&str> = others.iter().map(|host| host.name.as_str()).collect();
-        warnings.push(format!("Entered with keys of their own, and left as they are: {}.", names.join(", ")));
+        warnings.push(format!("These hosts use their own SSH keys and are not changed: {}.", names.join(", ")));
     }
     warnings
 }

@@ -27,8 +27,8 @@ fn compose(
     clients: &[String],
 ) -> Result<Plan, PlanError> {
     let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
-    let voters = counted(u64::from(params.voters), "voter");
-    let title = format!("{}: shrink to {voters}, without {}", scene.record.name, names.join(", "));
+    let voters = counted(u64::from(params.voters), "voting member");
+    let title = format!("{}: shrink to {voters} by removing {}", scene.record.name, names.join(", "));
     let mut plan = super::done(KIND, scene, title, params)?;
     if !leaving.is_empty() {
         plan = remove_member::leave(plan, scene, leaving, &params.token, clients);
@@ -52,8 +52,8 @@ fn leaving<'s>(scene: &'s PlanningContext, params: &mut ShrinkParams) -> Result<
     }
     let wanted = params.voters as usize;
     if wanted >= voters {
-        let has = counted(voters as u64, "voter");
-        let why = format!("{} has {has}: give a smaller number, or add members", scene.record.name);
+        let has = counted(voters as u64, "voting member");
+        let why = format!("{} has {has}. Enter a smaller number, or add members", scene.record.name);
         return Err(PlanError::field("voters", why));
     }
     let surplus = scene.roster.surplus(wanted);
@@ -99,7 +99,7 @@ pub(crate) mod tests {
         let plan = plan_of(&sample::scene(3, &[]), 1).expect("a plan");
         assert_eq!(keys(&plan)[..2], ["remove_lab3", "remove_lab2"], "lab1 leads and stays");
         let title = plan_of(&sample::scene(5, &[]), 0).expect("a plan").title;
-        assert_eq!(title, "demo: shrink to 3 voters, without lab5, lab4", "an odd number is proposed");
+        assert_eq!(title, "demo: shrink to 3 voting members by removing lab5, lab4", "an odd number is proposed");
     }
 
     #[test]
@@ -107,7 +107,7 @@ pub(crate) mod tests {
         for voters in [3, 4] {
             let refused = plan_of(&sample::scene(3, &[]), voters).expect_err("refused");
             let PlanError::Invalid(fields) = refused else { panic!("{refused}") };
-            assert!(fields[0].field == "voters" && fields[0].message.contains("3 voters"), "{fields:?}");
+            assert!(fields[0].field == "voters" && fields[0].message.contains("3 voting members"), "{fields:?}");
         }
     }
 }

@@ -83,14 +83,14 @@ fn compose(
             cluster_name: record.name.clone(),
             hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
             steps: vec![
-                Step::of("lay_to_rest", "Stop and disable etcd everywhere, set the data aside", lanes),
-                Step::of("forget", "The console forgets the cluster", vec![Lane::at(cluster, note)]),
+                Step::of("lay_to_rest", "Stop and disable etcd on all hosts, and move the data aside", lanes),
+                Step::of("forget", "Remove the cluster from the console", vec![Lane::at(cluster, note)]),
             ],
             checks: seen.chain(elsewhere.iter().map(unknown)).collect(),
             warnings: vec![
-                format!("{}: every client of {} loses it.", all_stop(record.members.len()), record.name),
-                "Data is set aside on each host, never deleted; binaries and configuration stay. Where etcd is a Debian package, \
-                 never purge it: that deletes /var/lib/etcd."
+                format!("{}: {} becomes unavailable to all clients.", all_stop(record.members.len()), record.name),
+                "The data is moved aside on each host, not deleted. Binaries and configuration are kept. If \
+                 etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd."
                     .into(),
             ],
             point_of_no_return: None,
@@ -146,19 +146,20 @@ fn rest_lane(site: &Site, token: &str) -> Lane {
 }
 
 fn unknown(member: &String) -> Check {
-    let (answer, advice) = ("the console does not know its host", "Its etcd stays as it is; stop it yourself");
+    let (answer, advice) = ("host not registered", "This member is not stopped. Stop its etcd manually");
     Check::new("contact", member, Verdict::Warn, answer, advice)
 }
 
 fn contact(record: &ClusterRecord, site: &Site, sites: &[Site]) -> Check {
     if let Some(names) = taken_by(record, site, sites) {
-        let answer = format!("its etcd is in another cluster now, of {names}");
-        let advice = "It goes on as it is; if it is to go too, stop it yourself";
+        let answer = format!("etcd on this host now belongs to another cluster (members: {names})");
+        let advice = "This etcd keeps running. Stop it manually if it is no longer needed";
         return Check::new("contact", &site.host.name, Verdict::Warn, answer, advice);
     }
-    let advice = "Its etcd stays as it is. When the host is back, run there: systemctl disable --now etcd.service";
+    let advice = "This member is not stopped. When the host is back online, run this command on it: systemctl disable --now \
+     etcd.service";
     let (verdict, answer) = match &site.reached {
-        Ok(()) => (Verdict::Pass, "reached"),
+        Ok(()) => (Verdict::Pass, "reachable"),
         Err(why) => (Verdict::Warn, why.as_str()),
     };
     Check::new("contact", &site.host.name, verdict, answer, advice)
@@ -235,6 +236,6 @@ pub(crate) mod tests {
         assert_eq!(stopped([None, moved(2), None]), ["lab1"], "nobody else answers");
         assert_eq!(stopped([None, moved(0), None]), ["lab1", "lab2"], "it may be what is left of this one");
         let said = plan_of([own(), moved(2), None]).checks;
-        assert!(said.iter().any(|check| check.answer.contains("another cluster now, of lab2, lab8, lab9")), "{said:?}");
+        assert!(said.iter().any(|check| check.answer.contains("another cluster (members: lab2, lab8, lab9)")), "{said:?}");
     }
 }

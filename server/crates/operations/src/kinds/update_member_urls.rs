@@ -51,14 +51,14 @@ fn complete(scene: &PlanningContext, params: &mut UpdateUrlsParams) -> Result<()
 
 fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Result<Plan, PlanError> {
     let Some(seat) = scene.seat("member", params.member)? else {
-        return super::done(KIND, scene, "Change addresses of a member".into(), params);
+        return super::done(KIND, scene, "Change member URLs".into(), params);
     };
     let name = seat.name();
-    let mut plan = super::done(KIND, scene, format!("{}: change addresses of {name}", scene.record.name), params)?;
+    let mut plan = super::done(KIND, scene, format!("{}: change the URLs of {name}", scene.record.name), params)?;
     let moving = Moving::of(scene, seat, params);
     if !moving.peer() && !moving.client() {
-        let answer = "it has these addresses already";
-        plan.checks.push(Check::new("urls", name, Verdict::Fail, answer, "There is nothing to do"));
+        let answer = "the member already has these URLs";
+        plan.checks.push(Check::new("urls", name, Verdict::Fail, answer, "Enter a different peer or client URL"));
         return Ok(plan);
     }
     plan.checks.push(membership::restart_ruling(scene, seat));
@@ -67,7 +67,7 @@ fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Re
     match moving.steps(scene) {
         Ok(steps) => plan.steps = steps,
         Err(why) => {
-            let advice = "Addresses stand in its etcd.conf, so they cannot be changed without it: mend this first";
+            let advice = "Changing the URLs requires editing the member's etcd.conf. Fix this problem first";
             plan.checks.push(Check::new("etcd_conf", &name, Verdict::Fail, why, advice));
         }
     }
@@ -83,7 +83,7 @@ fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Re
     plan.steps.push(membership::verify_step(&moving.after, &down, &learners, &params.token));
     if moving.client() && membership::votes(seat) {
         let endpoints = membership::endpoints(scene, &[seat.listed.id], std::slice::from_ref(&params.client_url));
-        plan.warnings.push(format!("From then on clients use: {endpoints}"));
+        plan.warnings.push(format!("New client endpoints: {endpoints}"));
     }
     plan.warnings.extend(ways.clients);
     plan.confirm = moving.outage.then(|| scene.record.name.clone());
@@ -144,19 +144,20 @@ impl<'p> Moving<'p> {
             [(self.peer(), "peer", &listed.peer_urls), (self.client(), "client", &listed.client_urls)]
         {
             if moves && urls.len() > 1 {
-                let answer = format!("it has several {what} URLs: {}", urls.join(", "));
+                let answer = format!("the member has several {what} URLs: {}", urls.join(", "));
                 let advice =
-                    "The console changes one of each: take the others away first, with etcdctl and in its etcd.conf";
+                    "The console supports one peer URL and one client URL. Remove the others first, with \
+                     etcdctl and in etcd.conf";
                 checks.push(Check::new("urls", &self.who.name, Verdict::Fail, answer, advice));
             }
         }
         if self.peer() && !membership::votes(self.seat) {
             let safe = scene.seen.as_ref().is_ok_and(|seen| seen.updates_learners_safely());
             let (verdict, answer) = match safe {
-                true => (Verdict::Pass, "it stays a learner".to_owned()),
-                false => (Verdict::Fail, format!("it is a learner, and {LEARNER_PROMOTED}")),
+                true => (Verdict::Pass, "the member remains a learner".to_owned()),
+                false => (Verdict::Fail, format!("the member is a learner, and {LEARNER_PROMOTED}")),
             };
-            let advice = "Promote or remove it first, or change its client URL only";
+            let advice = "Promote or remove the learner first, or change only its client URL";
             checks.push(Check::new("learner", &self.who.name, verdict, answer, advice));
         }
         checks
@@ -168,22 +169,22 @@ impl<'p> Moving<'p> {
     /// Its file cannot be written, in words.
     fn steps(&self, scene: &PlanningContext) -> Result<Vec<Step>, String> {
         self.seat.reached.clone()?;
-        let place = self.seat.place().ok_or("the console does not know its host")?;
-        let conf = self.seat.conf.as_deref().ok_or("there is no etcd.conf there")?;
+        let place = self.seat.place().ok_or("host not registered")?;
+        let conf = self.seat.conf.as_deref().ok_or("etcd.conf not found")?;
         let file = membership::write(self.seat, &self.settings(scene, conf)?, &self.params.token)?;
         let mut steps = if self.peer() { self.told(scene) } else { Vec::new() };
         steps.extend(file.map(|(place, file)| self.written(scene, place, file)));
         steps.push(self.restarted(scene, place));
         let note = ClusterUpdate::members;
         let part = Part { actions: vec![note(self.records(scene))], undo: vec![note(scene.record.members.clone())] };
-        let title = format!("The console expects {} there", self.who.name);
+        let title = format!("Record the new URLs of {} in the inventory", self.who.name);
         steps.push(Step::of("record", title, vec![Lane::at(self.before.place(), part)]));
         Ok(steps)
     }
 
     fn settings(&self, scene: &PlanningContext, conf: &str) -> Result<Vec<(&'static str, Setting)>, String> {
         let listen = |key: &str, from: &str, to: &str| {
-            let present = setting(conf, key).ok_or_else(|| format!("{key} is not set in its etcd.conf"))?;
+            let present = setting(conf, key).ok_or_else(|| format!("{key} is not set in etcd.conf"))?;
             listen_urls(present, from, to).map(Setting::Text)
         };
         let text = |value: &str| Setting::Text(value.to_owned());
@@ -210,7 +211,7 @@ impl<'p> Moving<'p> {
     fn told(&self, scene: &PlanningContext) -> Vec<Step> {
         let (who, mut steps) = (&self.who, Vec::new());
         if scene.roster.leader == Some(self.seat.listed.id) && scene.voters() > 1 {
-            let title = format!("Another voter takes the lead from {}", who.name);
+            let title = format!("Transfer leadership away from {}", who.name);
             let call = MemberCall::StepAside(who.clone());
             steps.push(membership::call_step("step_aside", &title, &self.before, call, None));
         }
@@ -218,7 +219,7 @@ impl<'p> Moving<'p> {
             actions: vec![self.update(&self.before, &self.params.peer_url)],
             undo: vec![self.update(&self.both, &who.peer_url)],
         };
-        let title = format!("etcd lists {} at {}", who.name, self.params.peer_url);
+        let title = format!("Update the peer URL of {} to {}", who.name, self.params.peer_url);
         steps.push(Step::of("update_peer_url", title, vec![Lane::at(self.before.place(), part)]));
         steps
     }
@@ -246,7 +247,7 @@ impl<'p> Moving<'p> {
             note.then(back(once(again))).then(file).then(back(listed.into_iter().collect()))
         };
         let lane = Lane { undo_unless: Some(never), ..Lane::at(place, part) };
-        Step::of("write_urls", format!("Write the addresses into etcd.conf of {}", self.who.name), vec![lane])
+        Step::of("write_urls", format!("Write the new URLs to etcd.conf on {}", self.who.name), vec![lane])
     }
 
     fn restarted(&self, scene: &PlanningContext, place: Place) -> Step {

@@ -32,8 +32,9 @@ pub(super) fn check(seen: &Observed) -> Check {
         return Check::new(NAME, "", Verdict::Pass, "none", "");
     }
     let advice = match alarms.iter().any(|alarm| alarm.name == CORRUPT) {
-        true => "Replace the member that it names; if that is 0, nobody knows whose data is right: restore a snapshot",
-        false => "Clear the alarm first; a change of members does not mend its cause",
+        true => "Replace the member named in the alarm. If the member ID is 0, etcd cannot tell which member is \
+         corrupt: restore a snapshot",
+        false => "Disarm the alarm first. A membership change does not fix its cause",
     };
     let words: Vec<String> = alarms.iter().map(|alarm| format!("{} on {}", alarm.name, alarm.member)).collect();
     Check::new(NAME, "", Verdict::Fail, words.join(", "), advice)
@@ -53,11 +54,11 @@ pub(crate) fn let_through(plan: &mut Plan, why: &str, when: &str, endpoints: &st
         check.advice = why.into();
     }
     let clear = format!("etcdctl --endpoints={endpoints} alarm disarm");
-    plan.warnings.push(format!("Writes stay stopped until the alarm is cleared. {when}, run: {clear}"));
+    plan.warnings.push(format!("etcd rejects writes until the alarm is disarmed. {when}, run: {clear}"));
 }
 
 /// The last step of such a change: a canary is a write, and etcd takes none before the alarm is cleared.
 pub(crate) fn agreement_step(target: &ClusterTarget, down: &[String]) -> Step {
     let part = Part { actions: vec![agree(target, down)], undo: Vec::new() };
-    Step::of("verify", "All members agree", vec![Lane::at(target.place(), part)])
+    Step::of("verify", "Wait for all members to agree on a leader", vec![Lane::at(target.place(), part)])
 }

@@ -49,13 +49,14 @@ pub(crate) fn update_others(
             Ok(None) => {}
             Err(why) => {
                 let advice =
-                    format!("Set initial-cluster to {wanted} there yourself; it counts only when its data is lost");
-                let answer = format!("stays as it is: {why}");
+                    format!("Set initial-cluster to {wanted} on this host manually. The setting takes effect only if \
+                     the member loses its data");
+                let answer = format!("will not be updated: {why}");
                 checks.push(Check::new("etcd_conf", seat.name(), Verdict::Warn, answer, advice));
             }
         }
     }
-    let title = "Write the members into etcd.conf of the others";
+    let title = "Update initial-cluster in etcd.conf on the other members";
     let step = (!lanes.is_empty()).then(|| Step::of("other_configurations", title, lanes));
     (step, checks, hosts)
 }
@@ -82,13 +83,13 @@ pub(crate) fn set(seat: &Seat, settings: &[(&str, Setting)], step: &str, token: 
 /// Why it is not written, in words: the host is not reached, or there is no file there that is understood.
 pub(crate) fn write(seat: &Seat, settings: &[(&str, Setting)], token: &str) -> Result<Option<(Place, Part)>, String> {
     seat.reached.clone()?;
-    let place = seat.place().ok_or("the console does not know its host")?;
+    let place = seat.place().ok_or("host not registered")?;
     let layout = seat.layout();
     layout.editable()?;
-    let before = seat.conf.as_deref().ok_or_else(|| format!("there is no {} there", layout.conf))?;
+    let before = seat.conf.as_deref().ok_or_else(|| format!("{} not found", layout.conf))?;
     if is_found_by_discovery(before) && settings.iter().any(|(key, _)| *key == "initial-cluster") {
         return Err(
-            "its cluster is found by a discovery service, which etcd does not take beside initial-cluster".into()
+            "etcd.conf uses a discovery service, which cannot be combined with initial-cluster".into()
         );
     }
     let after = with_settings(before, settings)?;

@@ -130,11 +130,11 @@ fn names_are_free(scene: &PlanningContext, members: &[InstallMember], without: &
     }
     for (i, member) in members.iter().enumerate() {
         if scene.staying(without).any(|seat| seat.name() == member.name) {
-            return Err(PlanError::field(format!("members.{i}.name"), format!("{} is a member already", member.name)));
+            return Err(PlanError::field(format!("members.{i}.name"), format!("{} is already a member", member.name)));
         }
         let address = |seat: &Seat| split_url(&seat.member().peer_url).ok().map(|(address, _)| address);
         if let Some(seat) = scene.staying(without).find(|seat| address(seat).as_ref() == Some(&member.address)) {
-            let message = format!("{} has this address already", seat.name());
+            let message = format!("{} already uses this address", seat.name());
             return Err(PlanError::field(format!("members.{i}.address"), message));
         }
     }
@@ -223,7 +223,7 @@ impl Joining {
     pub fn steps(&self, scene: &PlanningContext, leave_as_learner: bool) -> Vec<Step> {
         let provision = Provision::new(&self.params, &self.hosts, &self.survey, &self.release);
         let mut steps = provision.until_configuration();
-        steps.push(provision.step("write_files", "Write etcd.conf, the unit and its drop-in", |site| {
+        steps.push(provision.step("write_files", "Write etcd.conf, the systemd unit and its drop-in", |site| {
             // A configuration that cannot be made is a failed check.
             provision.configure(site, &self.conf(scene, site.index).unwrap_or_default())
         }));
@@ -233,7 +233,7 @@ impl Joining {
             let who = MemberRef { name: name.clone(), id: None, peer_url, client_url };
             let remove = || Some(MemberCall::Remove(who.clone()));
             let (before, with) = (self.target(scene, i), self.target(scene, i + 1));
-            let title = format!("{name} joins as a learner");
+            let title = format!("Add {name} as a learner");
             let add = MemberCall::AddLearner(who.clone());
             let mut add = super::call_step(&format!("add_{name}"), &title, &before, add, remove());
             let lane = add.lanes.remove(0);
@@ -245,7 +245,7 @@ impl Joining {
             steps.push(super::catch_up_step(&with, &who));
             if !leave_as_learner {
                 let promote = MemberCall::Promote(who.clone());
-                let title = format!("{name} becomes a voter");
+                let title = format!("Promote {name} to a voting member");
                 steps.push(super::call_step(&format!("promote_{name}"), &title, &with, promote, remove()));
             }
         }
@@ -270,7 +270,7 @@ impl Joining {
             site.lane(Part { actions: vec![put.into()], undo: Vec::new() })
         };
         let lanes: Vec<Lane> = provision.sites.iter().take(all.saturating_sub(1)).map(lane).collect();
-        let title = "Write those that joined later into etcd.conf of the new members before them";
+        let title = "Update initial-cluster in etcd.conf on the new members";
         (!lanes.is_empty()).then(|| Step::of("later_members", title, lanes))
     }
 

@@ -188,7 +188,7 @@ impl PlanningContext {
         let found = self.seats.iter().find(|seat| seat.listed.id == id);
         found
             .map(Some)
-            .ok_or_else(|| PlanError::field(field, format!("There is no member {id} in {} any more", self.record.name)))
+            .ok_or_else(|| PlanError::field(field, format!("Member {id} not found in {}", self.record.name)))
     }
 
     /// How many vote.
@@ -231,7 +231,7 @@ impl PlanningContext {
         let seen = match &self.seen {
             Ok(seen) => seen,
             Err(why) => {
-                let advice = "Without quorum etcd takes no change: bring members back first";
+                let advice = "etcd rejects changes without quorum. Bring members back online first";
                 return vec![check("members_confirmed", Verdict::Fail, why.clone(), advice)];
             }
         };
@@ -240,23 +240,23 @@ impl PlanningContext {
         let mut checks = vec![check(
             "members_confirmed",
             Verdict::Pass,
-            format!("a majority confirms {}; {} of {} voters alive", names.join(", "), t.healthy, t.voters),
+            format!("member list confirmed by a quorum: {}; {} of {} voting members healthy", names.join(", "), t.healthy, t.voters),
             "",
         )];
         checks.push(alarms::check(seen));
         let version = self.version();
         if version < Version::OLDEST_MANAGED {
-            let answer = format!("etcd {version}: members are changed from {} on only", Version::OLDEST_MANAGED);
-            checks.push(check("version", Verdict::Fail, answer, "Upgrade the cluster first; until then it is watched"));
+            let answer = format!("etcd {version}: membership changes require {} or later", Version::OLDEST_MANAGED);
+            checks.push(check("version", Verdict::Fail, answer, "Upgrade the cluster first. Until then, the console only monitors it"));
         }
         if !self.gone.is_empty() {
-            let answer = format!("{} left the cluster without the console", self.gone.join(", "));
-            checks.push(check("expected_members", Verdict::Warn, answer, "The console follows the cluster's own list"));
+            let answer = format!("removed outside the console: {}", self.gone.join(", "));
+            checks.push(check("expected_members", Verdict::Warn, answer, "The console follows the cluster's member list"));
         }
         let strangers: Vec<String> = self.seats.iter().filter(|s| s.record.is_none()).map(Seat::name).collect();
         if !strangers.is_empty() {
-            let answer = format!("{} joined the cluster without the console", strangers.join(", "));
-            let advice = "Its host is not known here, so its etcd.conf is not changed";
+            let answer = format!("added outside the console: {}", strangers.join(", "));
+            let advice = "The member's host is not registered, so its etcd.conf is not updated";
             checks.push(check("expected_members", Verdict::Warn, answer, advice));
         }
         checks
@@ -302,8 +302,8 @@ pub(crate) fn ruling(roster: &Roster, subject: &str, change: &Change, advice: &s
     let restart = matches!(change, Change::Restart(_));
     let (verdict, advice) = match (&ruling.refused, ruling.costs_the_spare()) {
         (Some(_), _) => (Verdict::Fail, advice),
-        (None, true) if restart => (Verdict::Warn, "Until it is back, the loss of another member stops writes"),
-        (None, true) => (Verdict::Warn, "After it the next loss stops writes: add a member soon, or before"),
+        (None, true) if restart => (Verdict::Warn, "During the restart, one more member failure causes quorum loss"),
+        (None, true) => (Verdict::Warn, "After this change, one member failure causes quorum loss. Add a member first or soon afterwards"),
         (None, false) => (Verdict::Pass, ""),
     };
     let words = if restart { ruling.words_of_restart() } else { ruling.words() };
@@ -316,7 +316,7 @@ pub(crate) fn ruling(roster: &Roster, subject: &str, change: &Change, advice: &s
 /// No such cluster, at the field `cluster`; or the store failed.
 pub(crate) async fn record(planner: &Planner, id: &ClusterId) -> Result<ClusterRecord, PlanError> {
     let record = planner.inventory.cluster(id).await?;
-    record.ok_or_else(|| PlanError::field("cluster", format!("There is no cluster {id}")))
+    record.ok_or_else(|| PlanError::field("cluster", format!("Cluster {id} not found")))
 }
 
 /// Where the console expects a listed member, and the host there; `hosts` are those of `record`'s members. By its peer URL, or else by
@@ -358,7 +358,7 @@ async fn seat(
             Ok(connection) => conf_of(&connection, &layout.conf).await.map(|conf| (connection, conf)),
             Err(error) => Err(error.to_string()),
         },
-        None => Err("the console does not know its host".into()),
+        None => Err("host not registered".into()),
     };
     match found {
         Ok((connection, conf)) => {

@@ -60,24 +60,24 @@ impl<'a> Provision<'a> {
     /// The steps up to a configuration: binaries (unless they are there), user, directories.
     pub fn until_configuration(&self) -> Vec<Step> {
         let params = self.params;
-        let title = "User etcd, /etc/etcd, the data directory";
+        let title = "Create the etcd user, /etc/etcd and the data directory";
         let place = self.step("user_and_directories", title, |site| {
             self.changing(site, "user_and_directories", self.nobody_else(), self.directories(site))
         });
         let bring = match params.source {
             BinarySource::Installed => return vec![place],
             BinarySource::Package => {
-                let title = format!("Install etcd {} by the package manager, and hold it there", params.version);
+                let title = format!("Install etcd {} with the package manager and pin the version", params.version);
                 // A package makes user and directory where they are not, and undo has to know that they were not.
                 return vec![place, self.step("install_packages", &title, |site| self.packages(site))];
             }
-            BinarySource::Push => "Push",
+            BinarySource::Push => "Upload",
             BinarySource::Download => "Download",
         };
-        let title = format!("{bring} etcd {}, check its SHA-256", params.version);
+        let title = format!("{bring} etcd {} and verify its SHA-256 checksum", params.version);
         vec![
             self.step("bring_archive", &title, |site| self.bring(site)),
-            self.step("install_binaries", "Put etcd, etcdctl and etcdutl in /usr/bin", |site| self.binaries(site)),
+            self.step("install_binaries", "Install etcd, etcdctl and etcdutl in /usr/bin", |site| self.binaries(site)),
             place,
         ]
     }
@@ -105,8 +105,9 @@ impl<'a> Provision<'a> {
         let guard = Effect::Guard {
             condition: Condition::succeeds(["/bin/sh", "-c", script, "sh", data_dir]),
             otherwise: format!(
-                "since the review an etcd was started here, or {data_dir} got a member/ or wal/; neither is ever touched: \
-                 undo, and review again"
+                "since the review, etcd was started on this host, or member/ or wal/ appeared in {data_dir}. \
+                 The console never modifies a running etcd or existing data. Roll back and review the plan \
+                 again"
             ),
         };
         Part { actions: vec![guard.into()], undo: Vec::new() }
@@ -145,7 +146,7 @@ impl<'a> Provision<'a> {
         });
         let right = Effect::Guard {
             condition: binaries::in_place(params.version),
-            otherwise: "the packages brought another etcd than their version says: undo, and take another source"
+            otherwise: "the installed etcd version does not match the package version. Roll back and choose another source"
                 .into(),
         };
         part.actions.push(right.into());

@@ -146,12 +146,12 @@ async fn through_ssh(host: &Arc<Host>, address: &str, port: u16) -> Option<Strin
     let path = match timeout(OPENED, host.tunnel(address, port)).await {
         Ok(Ok(path)) => path,
         Ok(Err(error)) => return Some(error.to_string()),
-        Err(_) => return Some(format!("no answer in {} s", OPENED.as_secs())),
+        Err(_) => return Some(format!("timed out after {} s", OPENED.as_secs())),
     };
     match timeout(REFUSAL, closed(&path)).await {
         // Nothing closed it: it leads somewhere.
         Err(_) => None,
-        Ok(Err(error)) => Some(format!("no connection to the tunnel's near end: {error}")),
+        Ok(Err(error)) => Some(format!("cannot connect to the local end of the SSH tunnel: {error}")),
         Ok(Ok(())) => refusal(&noted(host, address, port).await),
     }
 }

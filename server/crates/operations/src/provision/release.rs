@@ -75,13 +75,13 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
 
 fn about_packages(survey: &Survey) -> Vec<String> {
     let mut all = vec![
-        "The packages come from the repositories that each host trusts; the console checks no sums of its own.".into(),
+        "The packages come from each host's configured repositories. The console does not verify their checksums.".into(),
     ];
     let managers = survey.hosts.iter().filter_map(|seen| Some(seen.facts.as_ref().ok()?.packages.as_ref()?.manager));
     if managers.into_iter().any(|manager| manager == PackageManager::Apt) {
         all.push(
-            "etcd reads /etc/etcd/etcd.conf; the package's /etc/default/etcd counts for nothing. Never purge the package: that \
-             deletes /var/lib/etcd."
+            "etcd reads /etc/etcd/etcd.conf and ignores the package's /etc/default/etcd. Do not purge the \
+             package: purging deletes /var/lib/etcd."
                 .into(),
         );
     }
@@ -90,7 +90,7 @@ fn about_packages(survey: &Survey) -> Vec<String> {
 
 fn trusts(params: &InstallParams) -> String {
     format!(
-        "The binaries are held against the SHA256SUMS of {}: this trusts that server for what the binaries do.",
+        "The binaries are verified only against SHA256SUMS from {}. Continue only if you trust that server.",
         params.download_url
     )
 }
@@ -99,7 +99,8 @@ fn offered(verdict: Verdict, answer: String) -> Check {
     let advice = match verdict {
         Verdict::Pass => "",
         _ => {
-            "Choose another version, or a download URL with upstream's layout that the hosts (or, to push, this console) reach"
+            "Choose another version, or a download URL with the upstream directory layout. The hosts (or the \
+             console, for an upload) must be able to reach it"
         }
     };
     Check { name: "release".into(), subject: String::new(), verdict, answer, advice: advice.into() }
@@ -120,11 +121,11 @@ async fn digest(
         return releases::fetch_digest(base, version, arch).await.map_err(|e| e.to_string());
     }
     let probe = probes.iter().find(|probe| probe.sums.is_ok()).or(probes.first());
-    let text = probe.ok_or("no host answers, so none could look")?.sums.as_ref().map_err(String::clone)?;
+    let text = probe.ok_or("cannot download SHA256SUMS: no host is reachable")?.sums.as_ref().map_err(String::clone)?;
     let found = releases::parse_sums(text).into_iter().find(|(name, _)| name == archive);
     found
         .map(|(_, sha256)| (sha256, DigestTrust::Mirror))
-        .ok_or_else(|| format!("the SHA256SUMS of {base} do not name {archive}"))
+        .ok_or_else(|| format!("SHA256SUMS from {base} does not list {archive}"))
 }
 
 fn release(params: &InstallParams, arch: Arch, sha256: &str) -> Release {
@@ -143,7 +144,8 @@ impl Probe {
     fn failure(&self) -> Option<Check> {
         let cause = self.sums.as_ref().err().filter(|_| self.needs_archive)?;
         let advice =
-            "Choose the source push, use a mirror that the host can reach, or set https_proxy in its /etc/environment";
+            "Upload the archive from the console (source `push`), use a mirror that the host can reach, or set \
+             https_proxy in the host's /etc/environment";
         Some(Check::new("download", &self.host, Verdict::Fail, format!("cannot download etcd: {cause}"), advice))
     }
 }
@@ -177,7 +179,7 @@ async fn download_sums(host: &Host, url: &str) -> Result<String, String> {
     let output = host.run(curl).await.map_err(|e| e.to_string())?;
     match output.status {
         0 => Ok(output.text().into_owned()),
-        22 => Err(format!("{url} is not there (the server answered with an error)")),
+        22 => Err(format!("{url} is not available (the server returned an HTTP error)")),
         _ => Err(format!("{url}: {}", proxy::redact(output.error_text().trim()))),
     }
 }

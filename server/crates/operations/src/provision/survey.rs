@@ -136,8 +136,8 @@ impl Survey {
                     name: "token_used".into(),
                     subject: host.name.clone(),
                     verdict: Verdict::Fail,
-                    answer: format!("an earlier operation used the token {} here", params.token),
-                    advice: "Give another token, or leave it out and one is generated".into(),
+                    answer: format!("an earlier operation already used token {} on this host", params.token),
+                    advice: "Enter another token, or omit it to generate a new one".into(),
                 });
             }
             match &seen.facts {
@@ -147,7 +147,7 @@ impl Survey {
                     subject: host.name.clone(),
                     verdict: Verdict::Fail,
                     answer: why.clone(),
-                    advice: "Open the host's page, mend its connection, and review again".into(),
+                    advice: "Fix the connection on the host's page, then review the plan again".into(),
                 }),
             }
         }

@@ -83,7 +83,7 @@ impl Inherited {
     pub fn step(&self, cluster: &ClusterTarget, token: &str) -> Step {
         let canary = Effect::Canary { cluster: cluster.clone(), key: format!("quorate/canary/{token}") };
         let part = Part { actions: vec![self.clear(cluster).into(), canary.into()], undo: Vec::new() };
-        Step::of("test_write", "Clear inherited alarms and test a write", vec![Lane::at(cluster.place(), part)])
+        Step::of("test_write", "Disarm inherited alarms and test a write", vec![Lane::at(cluster.place(), part)])
     }
 }
 

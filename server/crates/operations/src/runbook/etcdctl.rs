@@ -12,7 +12,7 @@ use quorate_domain::names::split_url;
 
 /// `ctl`: login, its port, sudo, arguments. `leaderless`: the same three, then a member's address, port and URL.
 const FUNCTIONS: &str = r#"
-# etcdctl on a host, with what this environment has for it.
+# Runs etcdctl on a host with the ETCDCTL_* credentials from this environment.
 access() {
   local v
   for v in ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY ETCDCTL_USER ETCDCTL_PASSWORD; do
@@ -20,17 +20,17 @@ access() {
   done
 }
 ctl() { access | on "$1" "$2" "$3 sh -c 'while IFS= read -r v; do export \"\$v\"; done; exec etcdctl \"\$@\"' etcdctl $4"; }
-# Whether a member follows no leader: it is silent, as one that was started without the others, or says so itself. One that answers, but not
-# etcdctl, may be healthy: the script ends.
+# Succeeds if a member reports no leader or does not respond (as when it starts without its peers).
+# If the port responds but etcdctl fails, the member may be healthy, so the script exits.
 leaderless() {
   local said
   said=$(on "$1" "$2" "getent ahosts $4 >/dev/null && timeout 5 bash -c : && ! timeout 5 bash -c '
     exec 3<>/dev/tcp/\$0/\$1 || exit 1
     printf \"GET / HTTP/1.0\r\n\r\n\" >&3; head -c 1 <&3; :' $4 $5 >/dev/null 2>&1 && echo silent" </dev/null) || true
   [ "$said" != silent ] || return 0
-  # Without a login: nobody is logged in where there is no quorum.
+  # No login, because etcd cannot authenticate users without quorum.
   said=$(ETCDCTL_USER='' ETCDCTL_PASSWORD='' ctl "$1" "$2" "$3" "--endpoints=$6 --command-timeout=5s endpoint status --write-out=fields") || {
-    echo "etcdctl on $1 gets no answer from $6, which may be healthy all the same. If it wants certificates, set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to files on that host, and run this again." >&2
+    echo "etcdctl on $1 gets no response from $6, which may still be healthy. If it requires client certificates, set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to files on that host and run this script again." >&2
     exit 1
   }
   grep -qx '"Leader" : 0' <<<"$said"
@@ -68,14 +68,14 @@ pub fn preamble(plan: &Plan, steps: &[Step]) -> String {
     }
     let mut script = FUNCTIONS.to_owned();
     if let Some((_, cluster)) = asked.iter().find(|(_, cluster)| cluster.access.is_some()) {
-        let why = format!("{} wants certificates or a login of its clients", cluster.name);
+        let why = format!("{} requires client certificates or a login", cluster.name);
         script.push_str(&format!("[ -n \"$(access)\" ] || {}\n", or_end(&why)));
     }
     // One that the plan makes is not there yet.
     for (login, cluster) in asked.iter().filter(|(_, cluster)| plan.cluster.is_some() && secured(cluster)) {
         let list = ctl(login, &["--endpoints", &cluster.endpoints(), "--command-timeout=5s", "member", "list"]);
         let why =
-            format!("{} has a leader, and etcdctl on {} gets no list of members", cluster.name, login.destination);
+            format!("{} has a leader, but etcdctl on {} cannot list its members", cluster.name, login.destination);
         script.push_str(&format!("{list} >/dev/null || {{ {}; }} || {}\n", no_quorum(login, cluster), or_end(&why)));
     }
     script
@@ -86,8 +86,8 @@ fn secured(cluster: &ClusterTarget) -> bool {
 }
 
 fn or_end(why: &str) -> String {
-    let how = "set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to files that are on each host, and ETCDCTL_USER to name:password \
-               if it has users";
+    let how = "set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to files that exist on each host, and ETCDCTL_USER to \
+     name:password if authentication is enabled";
     format!("{{ echo {} >&2; exit 1; }}", word(&format!("{why}: {how}")))
 }
 

@@ -22,7 +22,8 @@ fn barred(progress: &Progress, whole: &str) -> String {
         return whole.to_owned();
     }
     let why = format!(
-        "The first {done} of {of} steps are done: take them out of this script, and this line, before you run it"
+        "The first {done} of {of} steps are done. Delete those steps and this line from the script before you \
+         run it"
     );
     format!("echo {} >&2; exit 1\n{whole}", word(&why))
 }

@@ -116,7 +116,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
         MemberCall::StepAside(m) => {
             // A member that is down makes etcdctl fail after it has told of the others.
             let status = etcdctl(login, cluster, &["endpoint", "status"]);
-            let silent = word(&format!("no member of {} answers etcdctl", cluster.name));
+            let silent = word(&format!("etcdctl cannot reach any member of {}", cluster.name));
             let own = word(&format!("{},", m.client_url));
             format!(
                 "status=$({status} || true)\n\

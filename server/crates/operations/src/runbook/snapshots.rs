@@ -20,7 +20,7 @@ pub fn work(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> S
         SnapshotWork::Fetch(snapshot) => format!(
             "[ -n \"${{SNAPSHOT:-}}\" ] || {{ echo {} >&2; exit 1; }}\n\
              echo {}\"  $SNAPSHOT\" | sha256sum --check --strict -",
-            word(&format!("SNAPSHOT must name the file {}, as it was downloaded", snapshot.name)),
+            word(&format!("SNAPSHOT must name the downloaded file {}", snapshot.name)),
             word(&snapshot.sha256),
         ),
         SnapshotWork::Bring { path, .. } => {

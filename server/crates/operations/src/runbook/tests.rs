@@ -80,8 +80,8 @@ fn what_is_done_is_not_offered_again() {
     assert_shell(&script);
     assert!(!script.contains("systemctl") && !script.contains("SNAPSHOT"), "nothing is stopped again: {script}");
     for said in [
-        format!("# Done before this was written, and here as comments: {} of {of} steps.\n", of - 1),
-        format!("# Step {of} was begun"),
+        format!("# {} of {of} steps are already done and appear only as comments.\n", of - 1),
+        format!("# Step {of} was started but not completed"),
         format!("\n# skipped: {} of {of}: ", at("save") + 1),
         format!("\n# done: {} of {of}: {}\n", at("stop") + 1, plan.steps[at("stop")].title),
         format!("\nstep '{of} of {of}: "),
@@ -146,8 +146,8 @@ fn what_a_cluster_wants_of_its_clients_is_tried_before_anything_is_done() {
     let condition = Condition::MembersAgree { cluster, down: Vec::new() };
     let plan = first(Effect::Wait { condition, deadline_seconds: 1 });
     let said = failing(&plan, "");
-    assert!(said.contains("demo wants certificates or a login") && !said.contains("== 1 of 2"), "{said}");
+    assert!(said.contains("demo requires client certificates or a login") && !said.contains("== 1 of 2"), "{said}");
     let said = failing(&plan, "root:secret");
-    assert!(said.contains("gets no answer") && !said.contains("== 1 of 2"), "{said}");
+    assert!(said.contains("gets no response") && !said.contains("== 1 of 2"), "{said}");
     assert!(!said.contains("secret"), "{said}");
 }

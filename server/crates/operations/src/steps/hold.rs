@@ -46,7 +46,7 @@ pub fn hold(unit: &str) -> Vec<Action> {
                 argv: ["systemctl", "cat", unit].map(str::to_owned).to_vec(),
                 text: format!("{condition}\n"),
             },
-            otherwise: format!("systemd does not read {drop_in} for {unit}: undo, and look at how the unit is named"),
+            otherwise: format!("systemd does not load {drop_in} for {unit}. Roll back and check the unit name"),
         }
         .into(),
     ]

@@ -107,7 +107,7 @@ impl Listed {
             }
         }
         listed.segments.sort_unstable();
-        if looked { Ok(listed) } else { Err("the host did not say what is in its data directory".into()) }
+        if looked { Ok(listed) } else { Err("the host returned no listing of the data directory".into()) }
     }
 
     fn is_empty(&self) -> bool {
@@ -149,12 +149,12 @@ pub async fn data(host: &Host, data_dir: &str, wal_dir: Option<&str>) -> Result<
     if listed.is_empty() {
         return Ok(Data::Nothing { aside: listed.aside });
     }
-    let problem = listed.log_problem.unwrap_or_else(|| "there is no log".into());
+    let problem = listed.log_problem.unwrap_or_else(|| "WAL not found".into());
     let (mut log, mut failed) = (unread(problem), None);
     for (number, name) in listed.segments.iter().rev().take(SEGMENTS).enumerate() {
         let path = format!("{wal_dir}/{name}");
         let said = segment(&Remote { host, path: &path }).await.unwrap_or_else(|why| {
-            let problem = format!("its log could not be read: {why}");
+            let problem = format!("cannot read the WAL: {why}");
             failed = Some(why);
             unread(problem)
         });
@@ -167,7 +167,7 @@ pub async fn data(host: &Host, data_dir: &str, wal_dir: Option<&str>) -> Result<
     let (database, db_bytes) = match listed.db {
         Some(Ok(bytes)) => (bolt::said(&Remote { host, path: &path }).await, bytes),
         Some(Err(why)) => (Err(why), 0),
-        None => (Err("there is no database".into()), 0),
+        None => (Err("database not found".into()), 0),
     };
     // Of a disk from which nothing is read, nobody knows what it has.
     if let Some(why) = failed.filter(|_| database.is_err()) {
@@ -209,7 +209,7 @@ fn before(newer: wal::Said, older: wal::Said) -> wal::Said {
         // Only the newest segment may end in the middle of a record.
         LogEnd::Whole => wal::Said { last, commit, cluster, ..newer },
         LogEnd::Cut => {
-            let problem = "its log breaks off before its newest part, so etcd does not open it".into();
+            let problem = "the WAL is truncated before its last segment, so etcd cannot open it".into();
             wal::Said { last, commit, cluster, end: LogEnd::Damaged, problem }
         }
         LogEnd::Damaged => wal::Said { last, cluster, ..older },

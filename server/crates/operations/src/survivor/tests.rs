@@ -102,7 +102,7 @@ async fn a_log_that_is_cut_ends_earlier_and_one_with_a_flipped_bit_is_refused() 
     fs::write(&copy, &flipped).expect("written");
     let said = log_of(&copy).await;
     assert_eq!(said.end, LogEnd::Damaged, "{said:?}");
-    assert!(said.last < whole.last && said.problem.contains("etcd does not open it"), "{said:?}");
+    assert!(said.last < whole.last && said.problem.contains("etcd cannot open it"), "{said:?}");
 }
 
 #[tokio::test]

@@ -125,13 +125,13 @@ impl Segment {
         let pad = if length < 0 { (length.cast_unsigned() >> LENGTH_BITS) & 7 } else { 0 };
         let bytes = usize::try_from(length.cast_unsigned() & ((1 << LENGTH_BITS) - 1)).unwrap_or(usize::MAX);
         if bytes > MOST {
-            self.damaged(from, "a record of impossible length");
+            self.damaged(from, "a record with an invalid length");
             return None;
         }
         let whole = 8 + bytes + usize::try_from(pad).unwrap_or_default();
         self.held.get(from..from + whole)?;
         let data = self.held.get(from + 8..from + 8 + bytes)?;
-        let taken = Record::decode(data).map_err(|_| "a record that is none").and_then(|record| self.take(&record));
+        let taken = Record::decode(data).map_err(|_| "a malformed record").and_then(|record| self.take(&record));
         match taken {
             Ok(()) => Some(whole),
             Err(_) if torn(self.offset + from as u64 + 8, self.held.get(from + 8..from + 8 + bytes)?) => {
@@ -147,26 +147,26 @@ impl Segment {
 
     fn damaged(&mut self, from: usize, why: &str) {
         let at = self.offset + from as u64;
-        self.end = Some((LogEnd::Damaged, format!("its log has {why} at byte {at}, so etcd does not open it")));
+        self.end = Some((LogEnd::Damaged, format!("the WAL has {why} at byte {at}, so etcd cannot open it")));
     }
 
     fn take(&mut self, record: &Record) -> Result<(), &'static str> {
         if record.kind == CRC {
             if self.begun && record.crc != self.sum {
-                return Err("a wrong checksum");
+                return Err("a CRC mismatch");
             }
             (self.sum, self.begun) = (record.crc, true);
             return Ok(());
         }
         if !self.begun {
-            return Err("no checksum to begin with");
+            return Err("no initial CRC record");
         }
         let sum = crc32c::crc32c_append(self.sum, &record.data);
         if sum != record.crc {
-            return Err("a wrong checksum");
+            return Err("a CRC mismatch");
         }
         self.sum = sum;
-        let unread = |_| "a record that is not understood";
+        let unread = |_| "a record that cannot be decoded";
         let data = record.data.as_slice();
         match record.kind {
             ENTRY => {
@@ -184,7 +184,7 @@ impl Segment {
                 let named = Metadata::decode(data).ok().map(|metadata| metadata.cluster);
                 self.cluster = named.filter(|cluster| *cluster > 0);
             }
-            _ => return Err("a record of an unknown kind"),
+            _ => return Err("a record of an unknown type"),
         }
         Ok(())
     }
@@ -193,7 +193,7 @@ impl Segment {
     pub fn finish(self) -> Said {
         let (end, problem) = self.end.unwrap_or_else(|| match (self.held.is_empty(), self.begun) {
             (true, true) => (LogEnd::Whole, String::new()),
-            (_, false) if self.held.is_empty() => (LogEnd::Damaged, "its log is empty".into()),
+            (_, false) if self.held.is_empty() => (LogEnd::Damaged, "the WAL is empty".into()),
             _ => (LogEnd::Cut, String::new()),
         });
         // A snapshot that came from the leader is ahead of all entries.
@@ -288,7 +288,7 @@ mod tests {
         flipped[last] ^= 1;
         let said = read(&flipped, 100);
         assert_eq!((said.end, said.last), (LogEnd::Damaged, at(2, 5)), "{said:?}");
-        assert!(said.problem.contains("does not open"), "{}", said.problem);
+        assert!(said.problem.contains("cannot open"), "{}", said.problem);
         let data = vec![7; 2000];
         let record = Record { kind: METADATA, crc: crc32c::crc32c_append(77, &data), data };
         let mut torn = [frame(&Record { kind: CRC, crc: 77, data: vec![] }), frame(&record)].concat();

@@ -69,7 +69,7 @@ impl Cursor {
         }
         let part = self.inventory.key_file_part(&self.id, self.next).await?;
         self.next += 1;
-        bulk::records_of(part.expose_secret()).map(Some).map_err(|error| format!("{} cannot be read: {error}", self.id))
+        bulk::records_of(part.expose_secret()).map(Some).map_err(|error| format!("cannot read {}: {error}", self.id))
     }
 }
 

@@ -42,7 +42,7 @@ impl Work<'_> {
         let client = self.member().await?;
         match client.change(change, ANSWER).await {
             Ok(changed) if !changed.done && tried >= TRIES => {
-                Err("keys change faster than they are written here; retry when they rest".into())
+                Err("too many conflicts with concurrent writes. Retry when the keys change less often".into())
             }
             Ok(changed) => Ok(Some(changed)),
             Err(error) => self.failed(&error, tried).await.map(|()| None),
@@ -84,7 +84,7 @@ impl Work<'_> {
         if error.is_silence() || matches!(error, EtcdError::NoLeader | EtcdError::NoMajority { .. }) {
             self.client = None;
         }
-        self.executor.say(self.place, format!("{error}; looking again"));
+        self.executor.say(self.place, format!("{error}; retrying"));
         tokio::time::sleep(PAUSE).await;
         Ok(())
     }
@@ -103,16 +103,16 @@ impl Work<'_> {
 /// What a person can do about a refusal.
 fn told(error: &EtcdError) -> String {
     if error.is_compacted() {
-        return "etcd has compacted the reviewed revision away: undo, and make a new plan".into();
+        return "the reviewed revision has been compacted. Roll back and create a new plan".into();
     }
     if error.is_out_of_space() {
-        return "the database is full: make space and clear the alarm NOSPACE, then retry".into();
+        return "database space exceeded. Free some space and disarm the NOSPACE alarm, then retry".into();
     }
     if error.is_denied() {
-        return "etcd does not let the console's user do this with all of these keys".into();
+        return "permission denied: the console's etcd user lacks access to some of these keys".into();
     }
     if error.is_too_large() {
-        return "etcd refuses a request of this size: raise --max-request-bytes, then retry".into();
+        return "request is too large for etcd. Raise --max-request-bytes, then retry".into();
     }
     error.to_string()
 }

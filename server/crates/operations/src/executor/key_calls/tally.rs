@@ -43,7 +43,7 @@ impl Work<'_> {
             return Ok(());
         }
         let (done, of) = self.through();
-        let words = format!("stopped after {} of {}: somebody cancelled", thousands(done), thousands(of));
+        let words = format!("cancelled after {} of {} keys", thousands(done), thousands(of));
         self.executor.say(self.place, words);
         Err(Halt::Cancelled)
     }

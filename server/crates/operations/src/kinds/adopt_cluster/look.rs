@@ -71,7 +71,7 @@ impl Member {
     /// Where clients reach it, in words.
     pub fn client_urls(&self) -> String {
         match self.listed.client_urls.as_slice() {
-            [] => "it has not started yet".to_owned(),
+            [] => "member not started yet".to_owned(),
             urls => urls.join(", "),
         }
     }
@@ -98,14 +98,14 @@ pub(super) async fn look(planner: &Planner, params: &mut AdoptParams) -> Result<
     if params.access.is_some()
         && let Some(holder) = clusters.iter().find(|c| c.access == params.access)
     {
-        let message = format!("These certificates and this login were given for {}; give them anew", holder.name);
+        let message = format!("These credentials belong to cluster {}. Enter them again", holder.name);
         return Err(PlanError::field("access", message));
     }
     if let Some(id) = &params.host
         && params.endpoint.is_empty()
     {
         let host =
-            hosts.iter().find(|h| h.id == *id).ok_or_else(|| PlanError::field("host", "There is no such host"))?;
+            hosts.iter().find(|h| h.id == *id).ok_or_else(|| PlanError::field("host", "Host not found"))?;
         params.endpoint = endpoint_on(planner, host).await.map_err(|why| PlanError::field("host", why))?;
     }
     let at = |why: String| PlanError::field("endpoint", why);
@@ -179,15 +179,15 @@ async fn endpoint_on(planner: &Planner, host: &HostSummary) -> Result<String, St
     let connection = planner.connect(&host.id, &host.name).await.map_err(|e| e.to_string())?;
     let found = discover::processes(&connection).await?;
     match found.as_slice() {
-        [] => Err(format!("No etcd listens on {}: choose another host, or give an endpoint", host.name)),
+        [] => Err(format!("No etcd process is listening on {}. Choose another host or enter an endpoint", host.name)),
         [one] => {
             let url = one.client_urls.iter().find(|url| !only_local(url)).or(one.client_urls.first());
             url.cloned()
-                .ok_or_else(|| format!("The etcd on {} does not tell its client URL: give the endpoint", host.name))
+                .ok_or_else(|| format!("Cannot detect the client URL of etcd on {}. Enter the endpoint", host.name))
         }
         many => {
             let urls: Vec<String> = many.iter().flat_map(|p| p.client_urls.clone()).collect();
-            Err(format!("{} runs several: give one of {} as the endpoint", host.name, urls.join(", ")))
+            Err(format!("{} runs several etcd processes. Enter one of these endpoints: {}", host.name, urls.join(", ")))
         }
     }
 }
@@ -265,7 +265,7 @@ fn managed_as(clusters: &[ClusterRecord], list: &MemberList) -> Option<String> {
 /// Why this login cannot do what operations need; none when it can, or nobody says.
 async fn rights(client: &MemberClient) -> Option<String> {
     match client.canary_get(PROBED, DEADLINE).await {
-        Err(error @ EtcdError::Refused { .. }) => Some(format!("reading a key: {error}")),
+        Err(error @ EtcdError::Refused { .. }) => Some(format!("cannot read a key: {error}")),
         _ => None,
     }
 }

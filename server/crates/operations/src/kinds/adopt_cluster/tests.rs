@@ -107,7 +107,7 @@ fn what_could_not_be_learned_is_a_warning_and_stays_alone() {
     }
     let members = registered(&plan).members;
     assert!(members.iter().all(|m| m.can_rest().is_err()), "{members:?}");
-    assert_eq!(members[0].can_rest(), Err("not here, because its host is not registered here".into()));
+    assert_eq!(members[0].can_rest(), Err("its host is not registered here".into()));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn tools_that_look_after_it_and_dead_settings_are_named() {
     if let Ok(Some(process)) = &mut found.members[1].process {
         process.dead = vec!["ETCD_NAME".into()];
     }
-    found.no_rights = Some("reading a key: etcd refused: permission denied".into());
+    found.no_rights = Some("cannot read a key: etcd refused: permission denied".into());
     let plan = plan(&found);
     assert_eq!(verdict(&plan, "others", "m1"), Some(Verdict::Warn));
     assert_eq!(verdict(&plan, "dead_settings", "m2"), Some(Verdict::Warn));

@@ -16,12 +16,12 @@ const AGREE_SECONDS: u32 = 60;
 /// All steps.
 pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let mut steps = hosts.until_configuration();
-    steps.push(hosts.step("write_files", "Write etcd.conf, the unit and its drop-in", |site| {
+    steps.push(hosts.step("write_files", "Write etcd.conf, the systemd unit and its drop-in", |site| {
         hosts.configure(site, &conf(site, params, target, InitialState::New))
     }));
     steps.extend(start(hosts, target));
     steps.push(agreement(target));
-    steps.push(hosts.step("state_existing", "Write initial-cluster-state: existing", |site| {
+    steps.push(hosts.step("state_existing", "Set initial-cluster-state to existing", |site| {
         site.lane(existing(site, params, target))
     }));
     steps.push(verify(&hosts.sites, params, target));
@@ -32,12 +32,12 @@ pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &Clus
 
 /// All members answer.
 pub(in crate::kinds) fn agreement(target: &ClusterTarget) -> Step {
-    cluster_step("members_agree", "All members answer and follow one leader", target, agree(target))
+    cluster_step("members_agree", "Wait for all members to agree on a leader", target, agree(target))
 }
 
 /// The console takes the cluster over; undo forgets it.
 pub(in crate::kinds) fn registration(params: &InstallParams, target: &ClusterTarget) -> Step {
-    let mut last = cluster_step("register", "Take the cluster under management", target, register(params, target));
+    let mut last = cluster_step("register", "Add the cluster to the console", target, register(params, target));
     for lane in &mut last.lanes {
         lane.undo = vec![Effect::ForgetCluster { name: params.name.clone() }.into()];
     }
@@ -61,7 +61,7 @@ fn start(hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let title = format!("Enable and start etcd on {}", first.host.name);
     vec![
         Step::of("start_first", title, vec![hosts.start_first(first)]),
-        hosts.step("start", "Enable and start etcd on the others at once", others),
+        hosts.step("start", "Enable and start etcd on the remaining hosts", others),
     ]
 }
 
@@ -122,7 +122,7 @@ pub(in crate::kinds) fn verify(sites: &[Site<'_>], params: &InstallParams, targe
     let mut lanes: Vec<Lane> = sites.iter().map(|s| s.lane(enabled())).collect();
     let canary = Effect::Canary { cluster: target.clone(), key: format!("quorate/canary/{}", params.token) };
     lanes.push(Lane::at(target.place(), Part { actions: vec![canary.into()], undo: Vec::new() }));
-    Step::of("verify", "A canary is written and read through every member; units are enabled", lanes)
+    Step::of("verify", "Write a test key, read it from every member, and verify that the units are enabled", lanes)
 }
 
 fn register(params: &InstallParams, target: &ClusterTarget) -> Action {

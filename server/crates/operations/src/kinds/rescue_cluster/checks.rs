@@ -28,53 +28,56 @@ pub(super) fn member_check(params: &RescueParams, left: &Left, member: &ClusterM
     let left_out = |host: &HostId| params.left_out.contains(host);
     match fate {
         Fate::GoesOn(site, _) | Fate::LeftOut(site, _) if said(&site.host.id) => {
-            let answer = format!("{} is reached, and was said to be off or cut off", site.host.name);
-            Check::new("fenced", name, Verdict::Fail, answer, "Take it out of that list: its data counts too")
+            let answer = format!("{} was declared powered off or isolated, but is reachable", site.host.name);
+            Check::new("fenced", name, Verdict::Fail, answer, "Remove the host from that list, because its data must be considered too")
         }
         Fate::GoesOn(site, _) | Fate::LeftOut(site, _) if left_out(&site.host.id) && !unmounted => {
-            let answer = format!("{} has its disk, and was said to be left out for want of it", site.host.name);
-            Check::new("survivor", name, Verdict::Fail, answer, "Take it out of that list: its data counts too")
+            let answer = format!("{} was excluded for a missing data disk, but the disk is mounted", site.host.name);
+            Check::new("survivor", name, Verdict::Fail, answer, "Remove the host from that list, because its data must be considered too")
         }
         Fate::LeftOut(site, why) if unmounted && !left_out(&site.host.id) => {
-            let advice = "Mount the disk and look again: what is on it may be the newest. If it is gone for good, say that this host \
-                          is left out (`left_out`)";
+            let advice = "Mount the disk and refresh, because it may hold the most recent data. If the disk is permanently \
+             lost, exclude this host (`left_out`)";
             Check::new("survivor", name, Verdict::Fail, why, advice)
         }
         Fate::GoesOn(site, _) => {
             let survivor = left.survivor(name);
             let knows = survivor.map_or_else(String::new, knows);
             if left.held.contains(&site.host.id) {
-                let answer = format!("goes on; {knows}; an operation that has not ended keeps its etcd from starting");
-                let advice = "Undoing that operation, where that can be done, may bring all of it back; a rescue takes over what \
-                              rests stuck, and its undo leaves the host held";
+                let answer = format!("included; {knows}; an unfinished operation blocks etcd from starting");
+                let advice = "Rolling back that operation, if possible, may restore the whole cluster. Quorum recovery \
+                 supersedes a paused operation, and rolling back the recovery leaves etcd blocked on this host";
                 return Check::new("survivor", name, Verdict::Warn, answer, advice);
             }
             if survivor.is_some_and(|survivor| !survivor.aside.is_empty()) {
                 let advice =
-                    "Look at what was set aside first: if it is newer than what is chosen, put it back in its place";
-                return Check::new("survivor", name, Verdict::Warn, format!("goes on; {knows}"), advice);
+                    "Inspect the data that was moved aside first. If it is newer than the recovery source, \
+                     move it back";
+                return Check::new("survivor", name, Verdict::Warn, format!("included; {knows}"), advice);
             }
-            Check::new("survivor", name, Verdict::Pass, format!("goes on; {knows}"), "")
+            Check::new("survivor", name, Verdict::Pass, format!("included; {knows}"), "")
         }
         Fate::LeftOut(_, why) => {
-            let advice = "It is stopped, its data kept; add it as a new member afterwards";
-            Check::new("survivor", name, Verdict::Warn, format!("is left out: {why}"), advice)
+            let advice = "The member is stopped and its data is kept. Add it as a new member afterwards";
+            Check::new("survivor", name, Verdict::Warn, format!("excluded: {why}"), advice)
         }
         Fate::Unfenced(site, why) if said(&site.host.id) => {
-            let answer = format!("{why}; a person says that it is off or cut off");
-            let advice = "Until the console reaches it, its old etcd can start and serve old data to clients";
+            let answer = format!("{why}; declared powered off or isolated");
+            let advice = "Until the console fences this host, its old etcd can start and serve stale data to clients";
             Check::new("fenced", name, Verdict::Warn, answer, advice)
         }
         Fate::Unfenced(_, why) => {
-            let advice = "Make sure that it is off or cut off from the others and from clients, then confirm it";
+            let advice = "Make sure that the host is powered off or isolated from the other members and from clients, then \
+             confirm this";
             Check::new("fenced", name, Verdict::Fail, why, advice)
         }
         Fate::Unknown => Check::new(
             "fenced",
             name,
             Verdict::Fail,
-            "the console does not know its host, so it cannot stop the old etcd there once it is back",
-            "Add the host first, by the address of its peer URL, even if it is dead; then confirm that it is off",
+            "host not registered, so the console cannot stop the old etcd when the host returns",
+            "Add the host first, using the address in its peer URL, even if it is down. Then confirm that it \
+             is powered off",
         ),
     }
 }
@@ -93,8 +96,8 @@ pub(super) fn site_checks(
     if let (Some(snapshot), Some(etcd)) = (&chosen.snapshot, found.etcd) {
         checks.push(restoring::version_check(name, snapshot, etcd, bump));
     } else if let Some(etcd) = found.etcd.filter(|etcd| *etcd < Version::FIRST_WITH_BUMP && bump != Bump::Not) {
-        let answer = format!("etcd {etcd} cannot raise revisions; from {} on it can", Version::FIRST_WITH_BUMP);
-        let advice = "Rescue without raising them, and restart everything that watches keys";
+        let answer = format!("etcd {etcd} does not support a revision bump; {} or later is required", Version::FIRST_WITH_BUMP);
+        let advice = "Recover without a revision bump, and restart all clients that watch keys";
         checks.push(Check::new("version", name, Verdict::Fail, answer, advice));
     }
     let own = left.remains(Some(&site.host.id)).map_or(0, |remains| remains.bytes.0);
@@ -121,18 +124,18 @@ pub(super) fn site_checks(
 pub(super) fn majority(params: &RescueParams, left: &Left) -> Check {
     if left.quorum {
         let advice = "Repair or replace the members that are down, or restore the cluster in place";
-        return Check::new("no_quorum", "", Verdict::Fail, "a majority answers: there is nothing to rescue", advice);
+        return Check::new("no_quorum", "", Verdict::Fail, "the cluster has quorum, so no recovery is needed", advice);
     }
     let held = |survivor: &&Survivor| survivor.host.as_ref().is_some_and(|host| left.held.contains(host));
     let held: Vec<&str> = left.survivors.iter().filter(held).map(|survivor| survivor.host_name.as_str()).collect();
     match comes_back(&left.survivors, &left.membership, &params.left_out) {
         None if !held.is_empty() => {
-            let answer = format!("an operation that has not ended keeps etcd from starting on {}", held.join(" and "));
-            let advice = "If it can be undone, that brings back what there was before; look at it first";
+            let answer = format!("an unfinished operation blocks etcd from starting on {}", held.join(" and "));
+            let advice = "Check that operation first. Rolling it back, if possible, restores the previous state";
             Check::new("no_quorum", "", Verdict::Warn, answer, advice)
         }
-        Some(advice) => Check::new("no_quorum", "", Verdict::Fail, "a majority can come back by itself", advice),
-        None => Check::new("no_quorum", "", Verdict::Pass, "no majority can come back with what is reached", ""),
+        Some(advice) => Check::new("no_quorum", "", Verdict::Fail, "quorum can be restored without a recovery", advice),
+        None => Check::new("no_quorum", "", Verdict::Pass, "the reachable members cannot form a quorum", ""),
     }
 }
 
@@ -140,17 +143,17 @@ pub(super) fn majority(params: &RescueParams, left: &Left) -> Check {
 fn knows(survivor: &Survivor) -> String {
     let Some(remains) = &survivor.remains else {
         return match (survivor.unread(), survivor.aside.as_str()) {
-            (Some(why), _) => format!("its data could not be read: {why}"),
-            (None, "") => "there is no data".into(),
-            (None, aside) => format!("its data was set aside, to {aside}"),
+            (Some(why), _) => format!("cannot read its data: {why}"),
+            (None, "") => "no data found".into(),
+            (None, aside) => format!("its data was moved to {aside}"),
         };
     };
     let log = match remains.last {
-        Some(last) => format!("its log ends at entry {} of term {}", last.index, last.term),
-        None => "its log cannot be read".to_owned(),
+        Some(last) => format!("WAL ends at index {}, term {}", last.index, last.term),
+        None => "WAL is unreadable".to_owned(),
     };
     match remains.revision {
-        Some(revision) => format!("{log}, its database is at revision {revision}"),
+        Some(revision) => format!("{log}; database is at revision {revision}"),
         None => log,
     }
 }
@@ -162,12 +165,12 @@ pub(super) fn way_check(way: &RescueWay, left: &Left, chosen: &Chosen, works: &[
     let taking_part = |host: &HostId| works.iter().any(|work| work.site.host.id == *host);
     let (verdict, answer) = match (out, way_host(way)) {
         (Some(out), _) if !out.refused.is_empty() => (Verdict::Fail, out.refused.clone()),
-        (None, _) => (Verdict::Fail, "there is no data of that host".into()),
-        (Some(_), Some(host)) if !taking_part(host) => (Verdict::Fail, "that host cannot take part".into()),
-        (Some(_), None) if works.is_empty() => (Verdict::Fail, "no host is left to begin on".into()),
+        (None, _) => (Verdict::Fail, "no data found on the selected host".into()),
+        (Some(_), Some(host)) if !taking_part(host) => (Verdict::Fail, "the selected host cannot take part in the recovery".into()),
+        (Some(_), None) if works.is_empty() => (Verdict::Fail, "no host is available for the recovered cluster".into()),
         (Some(out), _) => (Verdict::Pass, format!("from {}: {}", out.from, out.loses)),
     };
-    Check::new("way", "", verdict, answer, "Choose another way; the survivors' page says what each would lose")
+    Check::new("way", "", verdict, answer, "Choose another recovery option. The recovery page shows the data loss for each option")
 }
 
 /// What the cluster begins again from, for a title.
@@ -176,7 +179,7 @@ pub(super) fn source_words(way: &RescueWay, left: &Left, chosen: &Chosen) -> Str
         || way_host(way).and_then(|host| left.site(host)).map_or_else(String::new, |site| site.host.name.clone());
     match (way, &chosen.snapshot) {
         (_, Some(snapshot)) => snapshot.name.clone(),
-        (RescueWay::Survivor { .. }, _) => format!("the data and log of {}", host()),
+        (RescueWay::Survivor { .. }, _) => format!("the database and WAL of {}", host()),
         (_, None) => format!("the database of {}", host()),
     }
 }
@@ -191,7 +194,7 @@ pub(super) fn warnings(
 ) -> Vec<String> {
     let on: Vec<&str> = rescue.after.iter().map(|m| m.name.as_str()).collect();
     let mut warnings = vec![format!(
-        "{} begins again with {} of its {} members ({}); add the others as new members afterwards.",
+        "{} restarts with {} of its {} members ({}). Add the others as new members afterwards.",
         record.name,
         on.len(),
         record.members.len(),
@@ -204,9 +207,9 @@ pub(super) fn warnings(
     let away: Vec<&str> = rescue.unfenced.iter().map(|part| part.host_name.as_str()).collect();
     if !away.is_empty() {
         warnings.push(format!(
-            "Not fenced: {}. If they come back together before this is open to clients, undo it: then nothing is lost. Afterwards their \
-             etcd can serve the old data until the console reaches them and stops it, which takes seconds where it can. An alarm stands \
-             until then.",
+            "Not fenced: {}. If these hosts return together before you open the cluster to clients, roll back \
+             and no data is lost. After that, they can serve stale data until the console reaches them and \
+             stops etcd, which takes seconds once they are reachable. An alarm stays active until then.",
             away.join(", ")
         ));
     }
@@ -218,20 +221,23 @@ pub(super) fn warnings(
     claimed.sort();
     claimed.dedup();
     warnings.extend(claimed.iter().map(|by| {
-        format!("Operation {by} claims these hosts; if it rests stuck, it is handed over when this starts.")
+        format!("Operation {by} has locked these hosts. If it is paused, starting this recovery ends it as if you \
+         chose Finish manually.")
     }));
     if let Source::Log { throwaway, .. } = &rescue.source {
         warnings.push(match &throwaway.release {
             Some(release) => format!(
-                "A copy of the data is opened by etcd {}, which is brought for that and not installed.",
+                "A temporary etcd {} opens a copy of the data. That release is transferred to the host but not \
+                 installed.",
                 release.version
             ),
-            None => "No release can be brought from here: a copy of the data is opened by the etcd that is installed."
+            None => "No etcd release is available to the console, so the installed etcd opens a copy of the data."
                 .into(),
         });
     }
     warnings.extend(chosen.snapshot.as_ref().and_then(|_| restoring::users_words(record)));
     warnings.push(restoring::bump_words(params.bump));
-    warnings.push("Keep clients away until it is open (Kubernetes: the API servers; Patroni: patronictl pause), and restart them afterwards.".into());
+    warnings.push("Stop or pause clients until the cluster is open (Kubernetes: stop the API servers; Patroni: patronictl \
+     pause), and restart them afterwards.".into());
     warnings
 }

@@ -91,7 +91,7 @@ pub async fn survivors(planner: &Planner, id: &ClusterId, also: Option<&Snapshot
     let left = look(planner, &record, "", &[]).await?;
     let ways = left.ways(also.as_ref());
     let comes_back = match left.quorum {
-        true => Some("A majority of its members answers: there is nothing to rescue".to_owned()),
+        true => Some("The cluster has quorum, so no recovery is needed".to_owned()),
         false => comes_back(&left.survivors, &left.membership, &[]),
     };
     Ok(Survivors { cluster: record.id, members: left.survivors, comes_back, membership: left.membership, ways })
@@ -169,7 +169,7 @@ async fn registered_since(planner: &Planner, record: &ClusterRecord) -> Result<V
     let hosts = planner.inventory.all_hosts().await?;
     let site = |member: &ClusterMemberRecord| {
         let host = host_of(&hosts, &[member.peer_url.clone(), member.client_url.clone()])?.clone();
-        let found = Err("how its etcd is started was not seen when the cluster was adopted".to_owned());
+        let found = Err("the etcd startup method was not detected when the cluster was adopted".to_owned());
         Some(Site { member: member.clone(), host, found })
     };
     Ok(record.members.iter().filter(|member| member.host.is_none()).filter_map(site).collect())
@@ -193,7 +193,7 @@ async fn survivor_of(
         host_name: member.name.clone(),
         presence: Presence::Unknown,
         remains: None,
-        problem: "the console does not know its host".into(),
+        problem: "host not registered".into(),
         aside: String::new(),
         unmounted: String::new(),
         unfenced: true,
@@ -248,7 +248,7 @@ async fn looked_at(
     let ask = Command::script(PRESENCE, &[&member.layout.unit, &hold]).root().deadline(DEADLINE);
     let seen = parse(&host.run(ask).await.map_err(|error| error.to_string())?.text());
     if member.data_dir.is_empty() {
-        return Ok((seen, Err("the console does not know its data directory".into())));
+        return Ok((seen, Err("data directory unknown".into())));
     }
     let wal = site.found.as_ref().ok().and_then(|found| wal_dir(&found.conf));
     Ok((seen, survivor::data(&host, &member.data_dir, wal).await))

@@ -78,7 +78,7 @@ impl Rescue<'_> {
         if let Source::Vault { snapshot, .. } = &self.source {
             steps.push(self.whole.fetch(snapshot));
         }
-        let [mut hold, mut stop] = <[Step; 2]>::try_from(self.whole.outage()).map_err(|_| "two steps")?;
+        let [mut hold, mut stop] = <[Step; 2]>::try_from(self.whole.outage()).map_err(|_| "internal error: expected two steps")?;
         hold.lanes.extend(self.left_out.iter().map(|out| out.lane(hold::hold_part(out.unit(), out.before))));
         stop.lanes.extend(self.left_out.iter().map(|out| out.lane(Part { actions: out.stop(), undo: Vec::new() })));
         for lane in hold.lanes.iter_mut().chain(&mut stop.lanes) {
@@ -108,8 +108,8 @@ impl Rescue<'_> {
     fn still_lost(&self) -> Action {
         let members = self.before.iter().map(MemberTarget::from).collect();
         let cluster = ClusterTarget { members, ..self.whole.target.clone() };
-        let otherwise = "its members came back, and nothing is lost without a rescue: undo this operation, and repair or replace \
-                         those that are still down";
+        let otherwise = "the cluster has regained quorum, so no recovery is needed and no data is lost. Roll back this \
+         operation, then repair or replace the members that are still down";
         self.lost(&cluster, otherwise)
     }
 
@@ -130,22 +130,22 @@ impl Rescue<'_> {
     /// Once a person lets clients in. While the rescue was prepared, or waited, the others may have come back: what they have by then is
     /// the newest, and undo brings this member back to them.
     fn alone(&self, others: &ClusterTarget, question: Option<Question>) -> Step {
-        let otherwise = "members that were given up came back and have a quorum, with all that was written: undo this operation, \
-                         and nothing is lost";
+        let otherwise = "the excluded members are back and have quorum with all committed data. Roll back this operation to \
+         avoid data loss";
         let part = Part { actions: vec![self.lost(others, otherwise)], undo: Vec::new() };
-        let title = "The members that do not go on have no quorum of their own";
+        let title = "Verify that the excluded members have no quorum";
         Step { waits: question, ..Step::of("alone", title, vec![Lane::at(self.whole.target.place(), part)]) }
     }
 
     /// From here on the console knows only those that go on, and fences the others as soon as it reaches them. It asks again, because it
     /// may begin long after the step before ended: the console died in between, or somebody cancelled and came back to it.
     fn fence(&self, others: &ClusterTarget) -> Step {
-        let otherwise = "members that were given up came back and have a quorum, with all that was written: hand this operation \
-                         over, and replace the members that were rescued";
+        let otherwise = "the excluded members are back and have quorum with all committed data. Choose Finish manually, then \
+         replace the recovered members";
         let record = ClusterUpdate::members(self.after.clone());
         let tasks = self.unfenced.iter().cloned().map(Effect::LeaveHostTask);
         let actions = [self.lost(others, otherwise), record].into_iter().chain(tasks.map(Action::from)).collect();
-        let title = "The console expects only those that go on, and fences the others once it reaches them";
+        let title = "Remove the excluded members from the inventory and schedule their fencing";
         Step::of("fence", title, vec![Lane::at(self.whole.target.place(), Part { actions, undo: Vec::new() })])
     }
 
@@ -162,7 +162,7 @@ impl Rescue<'_> {
             out.lane(cold_copy(&out.member.data_dir, out.wal_dir, token, seconds, Needed::Nothing))
         });
         let lanes: Vec<Lane> = here.chain(out).collect();
-        let title = "Copy all old data, and leave it where it is";
+        let title = "Make a backup copy of the existing data";
         (!lanes.is_empty()).then(|| Step::of("copy", title, lanes))
     }
 
@@ -170,12 +170,12 @@ impl Rescue<'_> {
         let Source::Log { host, throwaway } = &self.source else { return Ok(None) };
         let work = self.work(host)?;
         let lane = Lane { unless: Some(Condition::exists(&throwaway.saved())), ..work.lane(throwaway.take()?) };
-        let title = format!("A throw-away etcd opens a copy of {}'s data, and gives a snapshot", work.site.member.name);
+        let title = format!("Take a snapshot from a copy of {}'s data with a temporary etcd", work.site.member.name);
         Ok(Some(Step::of("take", title, vec![lane])))
     }
 
     fn work(&self, host: &HostId) -> Result<&Work<'_>, String> {
-        self.whole.members.iter().find(|work| work.site.host.id == *host).ok_or_else(|| "no such member".into())
+        self.whole.members.iter().find(|work| work.site.host.id == *host).ok_or_else(|| "member not found".into())
     }
 
     /// Path of the database on the host that has it, and how many bytes it has at most.
@@ -197,7 +197,7 @@ impl Rescue<'_> {
         if let Source::Vault { snapshot, sealed } = &self.source {
             return self.whole.prepare(snapshot, *sealed);
         }
-        let title = "Bring what was saved to each, and restore it beside the old data";
+        let title = "Copy the recovery source to each host and restore it next to the existing data";
         self.whole.each("prepare", title, |work| {
             let Some((host, path, bytes)) = self.made() else { return work.lane(Part::default()) };
             let bring = self.bring(work, host, &path, bytes);

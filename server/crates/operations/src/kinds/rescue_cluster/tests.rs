@@ -288,7 +288,7 @@ fn a_snapshot_that_no_host_can_read_is_a_way_that_is_not_open() {
         let out = ways.iter().find(|out| out.way == RescueWay::Snapshot { snapshot: id.clone() });
         out.expect("a way").refused.clone()
     };
-    assert_eq!(refused(&newer.id), "the snapshot is of etcd 3.6, here is 3.5.16");
+    assert_eq!(refused(&newer.id), "snapshot is from etcd 3.6; target version is 3.5.16");
     assert_eq!(refused(&left.snapshots[1].id), "");
     let open = best_way(&left).expect("a way");
     assert_eq!(open, RescueWay::Snapshot { snapshot: left.snapshots[1].id.clone() });
@@ -359,9 +359,9 @@ fn data_that_could_not_be_read_is_left_where_it_is_and_what_it_knows_is_not_call
         (found.verdict, found.answer.clone())
     };
     let (verdict, answer) = check("survivor", "lab2");
-    assert!(verdict == Verdict::Warn && answer.contains("could not be read: Input/output error"), "{answer}");
+    assert!(verdict == Verdict::Warn && answer.contains("cannot read its data: Input/output error"), "{answer}");
     let lost = check("way", "").1;
-    assert!(lost.contains("What lab2 has could not be read") && !lost.contains("Nothing"), "{lost}");
+    assert!(lost.contains("The data of lab2 could not be read") && !lost.contains("No entries"), "{lost}");
     let of = |key: &str| step(&plan, key).lanes.iter().filter(|lane| lane.place == Place::of(&host(2))).count();
     assert_eq!((of("hold"), of("stop"), of("copy"), of("prepare"), of("note")), (1, 1, 0, 0, 1));
 }

@@ -188,10 +188,10 @@ async fn look_at(
     member.layout.steerable()?;
     member.layout.editable()?;
     if member.data_dir.is_empty() {
-        return Err("the console does not know its data directory".into());
+        return Err("data directory unknown".into());
     }
     let conf = membership::conf_of(&connection, &member.layout.conf).await?;
-    let conf = conf.ok_or_else(|| format!("there is no {} there", member.layout.conf))?;
+    let conf = conf.ok_or_else(|| format!("{} not found", member.layout.conf))?;
     let conf_before = match is_closed(member, &conf.text) {
         true => conf_before(&connection, &conf, &member.layout.conf).await?,
         false => None,

@@ -66,7 +66,7 @@ impl Whole<'_> {
 
     /// The snapshot of a vault lies restored beside the data of each.
     pub fn prepare(&self, snapshot: &SnapshotRef, sealed: bool) -> Step {
-        self.each("prepare", "Bring the snapshot and restore it beside the data", |work| Lane {
+        self.each("prepare", "Upload the snapshot and restore it next to the existing data", |work| Lane {
             unless: Some(work.begin.prepared()),
             ..work.lane(work.begin.prepare(snapshot, sealed))
         })
@@ -74,14 +74,14 @@ impl Whole<'_> {
 
     /// All are stopped, and stay so.
     pub fn outage(&self) -> Vec<Step> {
-        let hold = self.each("hold", "Keep etcd from starting on every host, also after a reboot", |work| {
+        let hold = self.each("hold", "Block etcd from starting on every host, even after a reboot", |work| {
             work.lane(hold::hold_part(work.unit(), work.found.before()))
         });
-        let stop = self.each("stop", "Stop all members, and see that they have stopped", |work| {
+        let stop = self.each("stop", "Stop all members and verify that they have stopped", |work| {
             work.lane(Part { actions: work.stop(self.stop_seconds), undo: Vec::new() })
         });
         let followers = (self.answering.len() > 1).then(|| {
-            self.each("stop_followers", "Stop the followers before their leader", |work| {
+            self.each("stop_followers", "Stop the followers before the leader", |work| {
                 work.lane(restore::stop_follower(&self.target, &work.site.member))
             })
         });
@@ -91,14 +91,14 @@ impl Whole<'_> {
     /// What was prepared takes the place of the old data, and all follow one leader with it.
     pub fn change_places(&self) -> Vec<Step> {
         let mut steps = Vec::new();
-        steps.push(self.each("set_aside", "Set the old data aside", |work| work.lane(work.begin.set_aside())));
-        steps.push(self.each("place", "Put the restored data in its place", |work| work.lane(work.begin.place())));
-        steps.push(self.each("close", "Write the new token, and listeners for this host only", |work| {
+        steps.push(self.each("set_aside", "Move the existing data aside", |work| work.lane(work.begin.set_aside())));
+        steps.push(self.each("place", "Move the restored data into place", |work| work.lane(work.begin.place())));
+        steps.push(self.each("close", "Set the new cluster token and restrict client listeners to localhost", |work| {
             let conf = &work.found.conf;
             let conf = files::put(work.conf_path(), &work.found.conf_ownership, &work.closed, Some(conf), self.token);
             work.lane(conf.then(self.begins_at()))
         }));
-        steps.push(self.each("start", "Lift the holds and start all members at once", |work| {
+        steps.push(self.each("start", "Unblock etcd and start all members", |work| {
             let undo = [hold::hold(work.unit()), work.stop(self.stop_seconds)].concat();
             work.lane(Part { actions: [hold::lift(work.unit()), hold::start(work.unit())].concat(), undo })
         }));
@@ -121,7 +121,7 @@ impl Whole<'_> {
         };
         let back = self.down.iter().map(|down| membership::agree(&self.target, down));
         let part = Part { actions: self.answering.iter().map(save).collect(), undo: back.collect() };
-        let title = "Take a snapshot of every voter that answers";
+        let title = "Take a snapshot of every reachable voting member";
         let mut step = Step::of("save", title, vec![Lane::at(self.target.place(), part)]);
         // A member that dies meanwhile must not keep a broken cluster from being restored.
         step.skippable = true;
@@ -132,7 +132,7 @@ impl Whole<'_> {
     pub fn fetch(&self, snapshot: &SnapshotRef) -> Step {
         let work = |work: fn(SnapshotRef) -> SnapshotWork| vec![Effect::Snapshot(work(snapshot.clone())).into()];
         let part = Part { actions: work(SnapshotWork::Fetch), undo: work(SnapshotWork::Release) };
-        Step::of("fetch", "Read the snapshot out of the vault", vec![Lane::at(self.target.place(), part)])
+        Step::of("fetch", "Fetch the snapshot from backup storage", vec![Lane::at(self.target.place(), part)])
     }
 
     /// The members of which the first `open` are open to clients.
@@ -153,13 +153,13 @@ impl Whole<'_> {
         let condition = Condition::MembersAgree { cluster: self.half_open(0), down: Vec::new() };
         let wait = Effect::Wait { condition, deadline_seconds: AGREE_SECONDS };
         let part = Part { actions: vec![wait.into()], undo: Vec::new() };
-        Step::of("agree", "All restored members follow one leader", vec![Lane::at(self.target.place(), part)])
+        Step::of("agree", "Wait for the restored members to agree on a leader", vec![Lane::at(self.target.place(), part)])
     }
 
     fn content(&self) -> Option<Step> {
         let content = self.content?;
         let closed = self.half_open(0);
-        Some(self.each("content", "Every member has exactly what the snapshot had", |work| {
+        Some(self.each("content", "Verify that every member matches the snapshot", |work| {
             let guard = content_guard(&closed, &work.site.member.name, content, self.revision);
             work.lane(Part { actions: vec![guard], undo: Vec::new() })
         }))
@@ -185,7 +185,8 @@ impl Whole<'_> {
             if self.members.len() > 2 {
                 let guard = Effect::Guard {
                     condition: Condition::CanStop { cluster: self.half_open(i), member: who },
-                    otherwise: "stopping it now would stop writes: wait until the others are healthy, then retry"
+                    otherwise: "stopping this member now would cause quorum loss. Wait until the other members are \
+                     healthy, then retry"
                         .into(),
                 };
                 actions.push(guard.into());
@@ -201,14 +202,15 @@ impl Whole<'_> {
 
     fn question(&self) -> Question {
         let seen = match self.content {
-            Some(content) => format!("have exactly the {} of the snapshot", counted(content.keys.0, "live key")),
-            None => "answer; nobody went through what is in them, so look at some keys".to_owned(),
+            Some(content) => format!("contain exactly the {} of the snapshot", counted(content.keys.0, "live key")),
+            None => "respond to requests, but their content was not verified, so check some keys first".to_owned(),
         };
         Question {
             label: "Open to clients".into(),
             sentence: format!(
-                "All restored members follow one leader, accept writes and {seen}. They serve only this console so far, and undo brings the old \
-                 data back. Once they are open, what clients write would be lost by that."
+                "All restored members agree on a leader, accept writes and {seen}. Only this console can reach \
+                 them so far, and a rollback restores the previous data. After you open the cluster, going \
+                 back to the previous data loses all client writes."
             ),
         }
     }
@@ -221,7 +223,7 @@ impl Whole<'_> {
         let console = Lane::at(self.target.place(), Part { actions, undo: Vec::new() });
         let tidy = |work: &Work<'_>| work.lane(Part { actions: work.begin.tidy(), undo: Vec::new() });
         let lanes = self.members.iter().map(tidy).chain([console]).collect();
-        Step::of("note", "The console knows the new token; what is left over goes", lanes)
+        Step::of("note", "Record the new cluster token and remove temporary files", lanes)
     }
 }
 
@@ -234,8 +236,8 @@ pub(in crate::kinds) fn content_guard(
 ) -> Action {
     let (cluster, member, content) = (cluster.clone(), member.to_owned(), content.clone());
     let condition = Condition::ContentIs { cluster, member, content, revision };
-    let otherwise = "what was restored is not what the snapshot had, or could not be read; the output says which: \
-                     retry looks again, undo brings the old data back"
+    let otherwise = "the restored data does not match the snapshot or cannot be read; see the output for details. Retry to \
+     check again, or roll back to the previous data"
         .to_owned();
     Effect::Guard { condition, otherwise }.into()
 }

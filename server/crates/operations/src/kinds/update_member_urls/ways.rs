@@ -47,7 +47,7 @@ impl Ways {
         match facts::gather(connection, data_dir, &at, planner.inventory.now()).await {
             Ok(facts) => ways.checks.extend(places(&facts, &who, params)),
             Err(error) => {
-                let advice = "Open the host's page, mend its connection, and review again";
+                let advice = "Fix the connection on the host's page, then review the plan again";
                 ways.checks.push(Check::new("contact", &who.name, Verdict::Fail, error.to_string(), advice));
             }
         }
@@ -88,11 +88,11 @@ fn places(facts: &HostFacts, who: &MemberRef, params: &UpdateUrlsParams) -> Vec<
         }
         let holder = facts.ports_in_use.iter().find(|p| p.port == port);
         let (verdict, answer) = match holder {
-            _ if own.iter().any(|(_, own)| *own == port) => (Verdict::Pass, "its own".to_owned()),
+            _ if own.iter().any(|(_, own)| *own == port) => (Verdict::Pass, "in use by this member".to_owned()),
             None => (Verdict::Pass, "free".into()),
             Some(p) => (Verdict::Fail, format!("in use by {}", p.process.as_deref().unwrap_or("another process"))),
         };
-        let advice = "Stop what listens there, or choose another port";
+        let advice = "Stop the process that uses the port, or choose another port";
         checks.push(Check::new(format!("port_{port}"), &who.name, verdict, answer, advice));
         if let Ok(ip) = address.parse::<IpAddr>()
             && !own.iter().any(|(own, _)| *own == address)
@@ -100,11 +100,12 @@ fn places(facts: &HostFacts, who: &MemberRef, params: &UpdateUrlsParams) -> Vec<
             let has = facts.addresses.iter().any(|own| own.parse::<IpAddr>() == Ok(ip));
             let verdict = if has { Verdict::Pass } else { Verdict::Fail };
             let answer = match has {
-                true => format!("{address} is its host's own"),
-                false => format!("{address} is none of its host's addresses: {}", facts.addresses.join(", ")),
+                true => format!("{address} is assigned to the host"),
+                false => format!("{address} is not assigned to the host, which has: {}", facts.addresses.join(", ")),
             };
             let advice =
-                "etcd listens on its host's own addresses only: give the host this one first, or choose another";
+                "etcd can listen only on local addresses. Assign this address to the host first, or choose \
+                 another address";
             checks.push(Check::new("address", &who.name, verdict, answer, advice));
         }
     }

@@ -15,10 +15,11 @@ impl Joining {
     pub(super) fn settings(&self, scene: &PlanningContext) -> Option<Check> {
         let why = match (&self.sample, self.params.members.first()) {
             (_, None) => return None,
-            (None, _) => "no member's /etc/etcd/etcd.conf can be read".to_owned(),
+            (None, _) => "cannot read /etc/etcd/etcd.conf on any member".to_owned(),
             (Some(_), Some(_)) => self.conf(scene, 0).err()?,
         };
-        let advice = "New members take over the settings of the others: see that one has a plain etcd.conf";
+        let advice = "New members copy their settings from an existing member. Make sure that at least one member has a \
+         plain etcd.conf";
         Some(Check::new("settings", "", Verdict::Fail, why, advice))
     }
 
@@ -26,16 +27,18 @@ impl Joining {
     /// in such a directory may be the log of an earlier member.
     pub(super) fn log_place(&self) -> Option<Check> {
         let of_others = log_dir(self.sample.as_deref()?)?;
-        let answer = format!("the others keep their log in {of_others}, a new member keeps it with its data");
-        let advice = "If its host has a disk for the log: stop it afterwards, move member/wal there, and set wal-dir";
+        let answer = format!("existing members store the WAL in {of_others}, but new members store it in the data directory");
+        let advice = "To use a dedicated WAL disk, stop the new member afterwards, move member/wal to that disk, and set \
+         wal-dir";
         Some(Check::new("wal_dir", "", Verdict::Warn, answer, advice))
     }
 
     /// A new member of a cluster that speaks TLS, if only among members, needs certificates, which the console does not make yet.
     pub(super) fn certificates(&self, scene: &PlanningContext) -> Option<Check> {
         let advice =
-            "Add it by hand with certificates of your own authority; the console follows the cluster's own list";
-        let why = "not here, because the cluster speaks TLS and the console makes no certificates for new members yet";
+            "Add the member manually with certificates from your own CA. The console follows the cluster's \
+             member list";
+        let why = "cannot add members: the cluster uses TLS, and the console does not issue certificates yet";
         let speaks = |seat: &Seat| seat.member().peer_url.starts_with("https://");
         let tls = self.params.scheme == Scheme::Https || scene.staying(&self.without).any(speaks);
         tls.then(|| Check::new("certificates", "", Verdict::Fail, why, advice))
@@ -48,7 +51,7 @@ impl Joining {
 
     /// The configuration of the new member `i` among the first `new` of them: that of another member, with its own name and addresses.
     pub(super) fn conf_among(&self, scene: &PlanningContext, i: usize, new: usize) -> Result<String, String> {
-        let sample = self.sample.as_deref().ok_or("no member's etcd.conf can be read")?;
+        let sample = self.sample.as_deref().ok_or("cannot read etcd.conf on any member")?;
         let member = self.target_of(&self.params.members[i]);
         let local = format!("{}://localhost:{}", self.params.scheme.as_str(), self.params.client_port);
         let settings = [

@@ -33,7 +33,7 @@ fn a_stranger_is_one_of_the_members_that_have_to_agree() {
     scene.seats[2].record = None;
     assert_eq!(sample::names(&scene.target()), ["lab1", "lab2", "lab3"]);
     assert_eq!(scene.records_without(&[]).len(), 2, "what is on its host nobody knows");
-    assert!(scene.checks().iter().any(|check| check.answer == "lab3 joined the cluster without the console"));
+    assert!(scene.checks().iter().any(|check| check.answer == "added outside the console: lab3"));
     scene.seats[2].listed.client_urls.clear();
     assert_eq!(sample::names(&scene.target()), ["lab1", "lab2"]);
 }

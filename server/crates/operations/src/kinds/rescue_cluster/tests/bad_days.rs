@@ -26,7 +26,7 @@ fn nobody_is_given_up_before_a_person_opened_it_nor_while_they_have_a_quorum() {
     assert!(fence.lanes.iter().all(|lane| lane.undo.is_empty()), "there is no way back");
     assert_eq!((plan.point_of_no_return, at("alone") + 1), (u32::try_from(at("fence")).ok(), at("fence")));
     // Those who go on answer for the new cluster: only the others are asked.
-    for (key, advice) in [("alone", "undo this operation"), ("fence", "hand this operation over")] {
+    for (key, advice) in [("alone", "Roll back this operation"), ("fence", "Choose Finish manually")] {
         let (asked, otherwise) = given_up(step(&plan, key));
         assert_eq!(asked, ["lab2", "lab3"]);
         assert!(otherwise.contains(advice), "{otherwise}");
@@ -105,9 +105,9 @@ fn data_that_was_set_aside_is_said_of_a_host_that_goes_on_without_any() {
     let plan = plan_of(&record, &left, Asked { unfenced: gone(3, 3), ..Asked::default() });
     let check = plan.checks.iter().find(|check| check.name == "survivor" && check.subject == "lab2").expect("there");
     assert!(
-        check.verdict == Verdict::Warn && check.answer.contains("set aside, to /var/lib/etcd/aside-t"),
+        check.verdict == Verdict::Warn && check.answer.contains("moved to /var/lib/etcd/aside-t"),
         "{check:?}"
     );
     let way = plan.checks.iter().find(|check| check.name == "way").expect("there");
-    assert!(way.answer.contains("What lab2 had was set aside by an earlier operation"), "{}", way.answer);
+    assert!(way.answer.contains("The data of lab2 was moved aside by an earlier operation"), "{}", way.answer);
 }
