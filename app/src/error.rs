@@ -56,12 +56,12 @@ impl FromServerFnError for AppError {
     fn from_server_fn_error(error: ServerFnErrorErr) -> Self {
         use ServerFnErrorErr as E;
         let problem = match error {
-            E::Request(_) | E::Response(_) => Problem::new(ProblemKind::Unavailable, "The console does not answer")
-                .with_detail("Check the network and that it is running, then try again."),
-            E::Deserialization(_) => Problem::new(ProblemKind::Internal, "This page does not fit the console any more")
-                .with_detail("Reload it."),
-            E::Args(_) | E::MissingArg(_) => Problem::new(ProblemKind::Invalid, "The request could not be read"),
-            _ => Problem::new(ProblemKind::Internal, "The console could not answer").with_detail("Its log says why."),
+            E::Request(_) | E::Response(_) => Problem::new(ProblemKind::Unavailable, "Cannot reach the console")
+                .with_detail("Check your network connection and that the console is running, then retry."),
+            E::Deserialization(_) => Problem::new(ProblemKind::Internal, "Unexpected response from the console")
+                .with_detail("Reload the page. It may be out of date."),
+            E::Args(_) | E::MissingArg(_) => Problem::new(ProblemKind::Invalid, "Invalid request"),
+            _ => Problem::new(ProblemKind::Internal, "Internal error").with_detail("See the console log for details."),
         };
         problem.into()
     }

@@ -65,7 +65,7 @@ pub(crate) fn path_part(name: &'static str) -> Memo<String> {
 
 /// What to answer when the path's id is none.
 pub(crate) fn no_such(what: &str) -> crate::error::AppError {
-    quorate_domain::Problem::new(quorate_domain::ProblemKind::NotFound, format!("There is no such {what}")).into()
+    quorate_domain::Problem::new(quorate_domain::ProblemKind::NotFound, format!("No such {what}")).into()
 }
 
 /// Any other path.
@@ -75,7 +75,7 @@ pub(crate) fn NotFound() -> AnyView {
     view! {
         <Title text="Not found"/>
         {crate::components::problem::problem_page(&problem)}
-        <p><a href=crate::routes::FLEET>"To the clusters"</a></p>
+        <p><a href=crate::routes::FLEET>"View clusters"</a></p>
     }
     .boxed()
 }

@@ -228,7 +228,7 @@ mod request {
         /// # Errors
         /// `Unauthenticated` without one.
         pub(crate) fn halfway(&self) -> Result<Halfway, AppError> {
-            let over = || Problem::new(ProblemKind::Unauthenticated, "This took too long; log in again");
+            let over = || Problem::new(ProblemKind::Unauthenticated, "Login timed out. Log in again");
             Ok(self.session.halfway().ok_or_else(over)?)
         }
     }
@@ -243,7 +243,7 @@ mod request {
     /// # Errors
     /// `Internal` when the server did not provide it.
     pub(crate) fn request() -> Result<RequestContext, AppError> {
-        use_context().ok_or_else(|| Problem::new(ProblemKind::Internal, "The request has no context").into())
+        use_context().ok_or_else(|| Problem::new(ProblemKind::Internal, "Internal error: missing request context").into())
     }
 
     /// The service layer and who asks it.
@@ -253,7 +253,7 @@ mod request {
     pub(crate) fn caller() -> Result<(Console, Actor), AppError> {
         let context = request()?;
         let actor = context.actor.ok_or_else(|| {
-            AppError::from(Problem::new(ProblemKind::Unauthenticated, "You are not logged in, or the session ended"))
+            AppError::from(Problem::new(ProblemKind::Unauthenticated, "You are not logged in, or your session has ended"))
         })?;
         Ok((context.console, actor))
     }

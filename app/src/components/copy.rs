@@ -15,7 +15,8 @@ pub(crate) fn copy_text(text: String, toasts: Toasts, what: &'static str) {
         toasts.say(if done {
             format!("{what} copied")
         } else {
-            format!("{what} could not be copied: the browser refused. Select it and copy it by hand.")
+            format!("{what} could not be copied: the browser denied clipboard access. Select the text and copy it \
+             manually.")
         });
     });
 }
@@ -27,7 +28,7 @@ pub(crate) fn copy_id(id: String) -> AnyView {
     let label = format!("Copy {id}");
     let title = id.clone();
     view! {
-        <button type="button" class="copy-id" title=title aria-label=label on:click=move |_| copy_text(id.clone(), toasts, "Id")>
+        <button type="button" class="copy-id" title=title aria-label=label on:click=move |_| copy_text(id.clone(), toasts, "ID")>
             <code>{shown}</code>
         </button>
     }

@@ -13,21 +13,21 @@ use leptos::prelude::*;
 use quorate_domain::users::{Enrolment, RecoveryCodes};
 
 /// Where a code is asked for.
-pub(crate) const CODE_HINT: &str = "Six digits from your app, or one of your recovery codes.";
+pub(crate) const CODE_HINT: &str = "Enter the 6-digit code from your authenticator app, or a recovery code.";
 
 /// The picture and the key for the app, and the form for its first code.
 pub(crate) fn enrol_form(made: Enrolment, code: RwSignal<String>, task: Task, confirm: Callback<()>) -> AnyView {
     let Enrolment { key, uri, picture, width } = made;
     let (wide, box_of) = (width.to_string(), format!("0 0 {width} {width}"));
     let fields = view! {
-        <p>"Scan this code with an app that makes one-time codes, or type the key into it."</p>
-        <svg class="qr" viewBox=box_of role="img" aria-label="The key as a picture; it is below as text, too">
+        <p>"Scan the QR code with an authenticator app, or enter the key manually."</p>
+        <svg class="qr" viewBox=box_of role="img" aria-label="QR code for the key shown below">
             <rect class="qr-light" width=wide.clone() height=wide></rect>
             <path class="qr-dark" d=picture></path>
         </svg>
         <CopyBox text=key what="Key"/>
-        <p><a href=uri>"Open the app on this device"</a></p>
-        <Field label="Code" name="first_code" autocomplete="one-time-code" mono=true value=code error=task.field("code") hint="The six digits that the app shows now."/>
+        <p><a href=uri>"Open the authenticator app on this device"</a></p>
+        <Field label="Code" name="first_code" autocomplete="one-time-code" mono=true value=code error=task.field("code") hint="Enter the 6-digit code from your authenticator app."/>
     };
     let button = view! { <Button label="Confirm" look=Look::Primary submit=true busy=task.busy/> };
     form(task, confirm, fields.into_any(), button.into_any())
@@ -38,10 +38,11 @@ pub(crate) fn recovery_codes(made: RecoveryCodes, done: Callback<()>) -> AnyView
     let text = made.codes.join("\n");
     let codes = made.codes.into_iter().map(|code| view! { <li><code>{code}</code></li> }.boxed()).collect_view();
     view! {
-        <p>"Keep these recovery codes where you find them without your device. Each is good once in place of a code; they are not shown again."</p>
+        <p>"Store these recovery codes somewhere you can access without your device. Each code can be used once \
+         instead of an authenticator code. They will not be shown again."</p>
         <ul class="recovery-codes" aria-label="Recovery codes">{codes}</ul>
         <CopyBox text=text what="Recovery codes"/>
-        <div class="form-actions"><Button label="I have kept them" look=Look::Primary on_press=done/></div>
+        <div class="form-actions"><Button label="I have saved these codes" look=Look::Primary on_press=done/></div>
     }
     .boxed()
 }

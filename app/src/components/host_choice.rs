@@ -61,7 +61,7 @@ impl HostChoice {
         let shown = memo(move || self.shown());
         let left = memo(move || match self.hosts.with(Vec::len).saturating_sub(shown.with(Vec::len)) {
             0 => None,
-            n => Some(format!("The filter leaves out {}.", format::plural(n, "host"))),
+            n => Some(format!("{} hidden by the filter.", format::plural(n, "host"))),
         });
         view! {
             {move || many.get().then(|| filter_field("Filter hosts".into(), "Filter: name, rack=4a, free", self.wanted))}
@@ -197,12 +197,12 @@ pub(crate) fn left_behind(view: &ClusterView, hosts: &[HostSummary]) -> Vec<Host
 /// Why a host cannot be chosen; none when it can.
 pub(crate) fn why_not(host: &HostSummary, freed: bool) -> Option<&'static str> {
     match (&host.trust, &host.contact) {
-        (Trust::Trusted { .. }, _) if host.operation.is_some() => Some("claimed by another operation"),
-        (Trust::Trusted { .. }, _) if host.cluster.is_some() && !freed => Some("carries a cluster already"),
-        (Trust::Trusted { .. }, Contact::Failed { .. }) => Some("did not answer at the last contact"),
+        (Trust::Trusted { .. }, _) if host.operation.is_some() => Some("in use by another operation"),
+        (Trust::Trusted { .. }, _) if host.cluster.is_some() && !freed => Some("already in a cluster"),
+        (Trust::Trusted { .. }, Contact::Failed { .. }) => Some("unreachable at last check"),
         (Trust::Trusted { .. }, _) => None,
-        (Trust::Waiting { .. }, _) => Some("its key waits to be trusted"),
-        (Trust::Changed { .. }, _) => Some("its key changed"),
+        (Trust::Waiting { .. }, _) => Some("host key not trusted"),
+        (Trust::Changed { .. }, _) => Some("host key changed"),
     }
 }
 
@@ -234,8 +234,8 @@ mod tests {
         host.cluster = Some(quorate_domain::ClusterId::from_random([1; 10]));
         assert_eq!((why_not(&host, false).is_some(), why_not(&host, true)), (true, None));
         host.operation = Some(OperationId::from_random([1; 10]));
-        assert_eq!(why_not(&host, false), Some("claimed by another operation"));
+        assert_eq!(why_not(&host, false), Some("in use by another operation"));
         host.trust = Trust::Waiting { offered: Vec::new() };
-        assert_eq!(why_not(&host, false), Some("its key waits to be trusted"));
+        assert_eq!(why_not(&host, false), Some("host key not trusted"));
     }
 }

@@ -22,11 +22,11 @@ use quorate_domain::{Action, host_task::HostTask};
 fn title(task: &HostTask) -> String {
     if task.rescued {
         return format!(
-            "Not fenced: the old etcd on {} serves old data if it starts, until the console reaches it",
+            "Not fenced: until the console can reach {}, the old etcd there will serve stale data if it starts",
             task.host_name
         );
     }
-    format!("When {} is back: its etcd is stopped and disabled, its data set aside", task.host_name)
+    format!("Cleanup pending: when {} is reachable, the console will stop and disable etcd and move its data aside", task.host_name)
 }
 
 /// The notes, one a task; `again` reads them anew.
@@ -42,7 +42,7 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, again: Callback<()>) -> Any
             let (host, id) = (host.clone(), id.clone());
             async move {
                 rpc::hosts::forget_host_task(host, id).await?;
-                toasts.say("The task was forgotten; the host was not touched");
+                toasts.say("Task discarded. The host was not changed.");
                 // The page may be gone by now.
                 let _ = open.try_set(false);
                 again.try_run(());
@@ -59,26 +59,26 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, again: Callback<()>) -> Any
     let key = |task: &HostTask| format!("{}{:?}{}", task.id, task.attempt, task.problem);
     view! {
         {keyed(move || tasks.get(), key, move |task| note(task, run, manage.then_some(ask)))}
-        <Sure open=open title="Forget this task?" yes="Forget" task=task on_yes=forget>
-            <p>"The console does not touch "{move || name.get()}" any more. The etcd there stays as it is, and starts again with the host."</p>
+        <Sure open=open title="Discard this task?" yes="Discard" task=task on_yes=forget>
+            <p>"The console will not clean up "{move || name.get()}". etcd stays enabled on the host and starts when the host boots."</p>
         </Sure>
     }
     .boxed()
 }
 
 fn note(task: &HostTask, run: bool, forget: Option<Callback<HostTask>>) -> AnyView {
-    let attempt = task.attempt.as_ref().map(|id| link_button(Look::Bare, routes::operation(id), "To the operation"));
-    let now = run.then(|| link_button(Look::Plain, routes::finish_removal(&task.host, &task.id), "Try now"));
+    let attempt = task.attempt.as_ref().map(|id| link_button(Look::Bare, routes::operation(id), "View operation"));
+    let now = run.then(|| link_button(Look::Plain, routes::finish_removal(&task.host, &task.id), "Retry now"));
     let forget = forget.map(|ask| {
         let task = task.clone();
         let press = Callback::new(move |()| {
             ask.try_run(task.clone());
         });
-        view! { <Button label="Forget this task…" look=Look::Bare on_press=press/> }.into_any()
+        view! { <Button label="Discard task…" look=Look::Bare on_press=press/> }.into_any()
     });
     let problem = (!task.problem.is_empty()).then(|| view! { <p>{task.problem.clone()}</p> }.boxed());
     let (tone, icon, left) = match task.rescued {
-        true => ("note tone-bad", Icon::Bad, "was left out of the rescue of"),
+        true => ("note tone-bad", Icon::Bad, "was excluded from the quorum recovery of"),
         false => ("note tone-risk", Icon::Risk, "was removed from"),
     };
     view! {
@@ -86,7 +86,7 @@ fn note(task: &HostTask, run: bool, forget: Option<Callback<HostTask>>) -> AnyVi
             {icon.view()}
             <div>
                 <p class="note-title">{title(task)}</p>
-                <p>{format!("{} {left} {} ", task.member, task.cluster_name)}{ago(task.created_at)}"; its host did not answer then."</p>
+                <p>{format!("{} {left} {} ", task.member, task.cluster_name)}{ago(task.created_at)}"; its host was unreachable at the time."</p>
                 {problem}
                 <div class="form-actions">{now}{attempt}{forget}</div>
             </div>
@@ -105,7 +105,7 @@ mod tests {
         let title = title(&sample::host_task());
         let mut fence = sample::host_task();
         fence.rescued = true;
-        assert!(super::title(&fence).starts_with("Not fenced: the old etcd on lab3"));
-        assert_eq!(title, "When lab3 is back: its etcd is stopped and disabled, its data set aside");
+        assert!(super::title(&fence).starts_with("Not fenced: until the console can reach lab3, the old etcd"));
+        assert_eq!(title, "Cleanup pending: when lab3 is reachable, the console will stop and disable etcd and move its data aside");
     }
 }

@@ -62,7 +62,7 @@ fn values(key: Key, ask: Ask) -> AnyView {
         open.get().then(|| {
             view! {
                 <div class="difference-values">
-                    <p class="muted" role="status">{move || task.busy.get().then_some("Reading…")}</p>
+                    <p class="muted" role="status">{move || task.busy.get().then_some("Loading…")}</p>
                     <ProblemBox problem=task.problem/>
                     {move || shown()}
                 </div>
@@ -72,7 +72,7 @@ fn values(key: Key, ask: Ask) -> AnyView {
     };
     view! {
         <button type="button" class="button button-bare" aria-expanded=move || open.get().to_string() on:click=press>
-            "Values"
+            "Compare values"
         </button>
         {move || opened()}
     }
@@ -86,11 +86,11 @@ fn lines(diff: &ValueDiff) -> AnyView {
 /// How two values differ, in words.
 pub(crate) fn diff_words(diff: &ValueDiff) -> String {
     let words = match (diff.same, diff.same_json) {
-        (true, _) => "the same bytes".to_owned(),
-        (_, true) => "other bytes, but the JSON says the same".to_owned(),
+        (true, _) => "identical".to_owned(),
+        (_, true) => "equivalent JSON, different bytes".to_owned(),
         _ => summary(&diff.lines),
     };
-    if diff.cut { format!("{words}; only the beginnings were compared") } else { words }
+    if diff.cut { format!("{words}; values were truncated for comparison") } else { words }
 }
 
 #[cfg(test)]
@@ -100,8 +100,8 @@ mod tests {
     #[test]
     fn values_are_compared_by_what_they_say() {
         let mut diff = ValueDiff { lines: Vec::new(), same: false, same_json: true, cut: true };
-        assert!(diff_words(&diff).contains("JSON says the same; only the beginnings"));
+        assert!(diff_words(&diff).contains("equivalent JSON, different bytes; values were truncated"));
         (diff.same, diff.cut) = (true, false);
-        assert_eq!(diff_words(&diff), "the same bytes");
+        assert_eq!(diff_words(&diff), "identical");
     }
 }

@@ -17,22 +17,24 @@ pub(crate) fn keys_before(keys: &[SshKey]) -> AnyView {
     }
     let hosts: Vec<&str> = before.iter().flat_map(|key| &key.hosts).map(String::as_str).collect();
     let (title, text) = match hosts.as_slice() {
-        [] => ("No host needs the console's key of before any more".to_owned(), "Finishing the rotation forgets it."),
-        [one] => (format!("{one} still has the console's key of before"), LEFT),
-        many => (format!("{} still have the console's key of before", many.join(", ")), LEFT),
+        [] => ("No host uses the console's previous SSH key".to_owned(), "Finish the rotation to delete the previous key."),
+        [one] => (format!("{one} still uses the console's previous SSH key"), LEFT),
+        many => (format!("{} still use the console's previous SSH key", many.join(", ")), LEFT),
     };
+    let (class, icon) = if hosts.is_empty() { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
     let finish = Session::get().may(Action::RunDangerous);
     view! {
-        <div class="note tone-risk">
-            {Icon::Risk.view()}
+        <div class=class>
+            {icon.view()}
             <div>
                 <p class="note-title">{title}</p>
                 <p>{text}</p>
-                {finish.then(|| link_button(Look::Plain, routes::FINISH_SSH_KEY, "Finish the rotation…"))}
+                {finish.then(|| link_button(Look::Plain, routes::FINISH_SSH_KEY, "Finish rotation…"))}
             </div>
         </div>
     }
     .boxed()
 }
 
-const LEFT: &str = "The console goes on entering with it. Once the host is reached, finish the rotation; where a login takes no new key from the console, put the present one there yourself first.";
+const LEFT: &str = "The console continues to log in with the previous key. Finish the rotation when the host is reachable. If the \
+ console cannot install the new key for an SSH user, install it manually first.";

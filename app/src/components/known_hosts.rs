@@ -42,9 +42,10 @@ impl KnownLines {
     pub(crate) fn fields(self, task: Task, rows: u32, hint: &'static str) -> AnyView {
         let authorities = memo(move || self.text.with(|text| has_authorities(text)));
         view! {
-            <TextArea label="known_hosts lines" name="known_hosts" value=self.text error=task.field("known_hosts") rows=rows hint=hint/>
+            <TextArea label="known_hosts entries" name="known_hosts" value=self.text error=task.field("known_hosts") rows=rows hint=hint/>
             {move || authorities.get().then(|| view! {
-                <CheckBox label="Trust the authorities among them, too, and every host whose certificate they signed" name="host_cas" value=self.host_cas/>
+                <CheckBox label="Also trust the certificate authorities in these entries, and all hosts with a certificate \
+                 signed by them" name="host_cas" value=self.host_cas/>
             })}
         }
         .into_any()
@@ -61,11 +62,11 @@ fn said(taken: &LinesTaken) -> String {
     let mut parts = Vec::new();
     parts.extend((!taken.trusted.is_empty()).then(|| format!("{} trusted", hosts(&taken.trusted))));
     parts.extend(
-        (!taken.refused.is_empty()).then(|| format!("{} refused: {}", hosts(&taken.refused), taken.refused.join(", "))),
+        (!taken.refused.is_empty()).then(|| format!("{} rejected: {}", hosts(&taken.refused), taken.refused.join(", "))),
     );
-    parts.extend((!taken.waiting.is_empty()).then(|| format!("{} judged once reached", hosts(&taken.waiting))));
-    parts.extend((!taken.host_cas.is_empty()).then(|| format!("authority {} trusted", taken.host_cas.join(", "))));
-    if parts.is_empty() { "The hosts that the lines name are trusted already".into() } else { parts.join("; ") }
+    parts.extend((!taken.waiting.is_empty()).then(|| format!("{} pending verification", hosts(&taken.waiting))));
+    parts.extend((!taken.host_cas.is_empty()).then(|| format!("host CA {} trusted", taken.host_cas.join(", "))));
+    if parts.is_empty() { "The hosts in these entries are already trusted".into() } else { parts.join("; ") }
 }
 
 /// The button that holds all hosts that wait against pasted lines, with its dialog.
@@ -76,9 +77,9 @@ pub(crate) fn paste_button() -> AnyView {
     let open = RwSignal::new(false);
     view! {
         <div class="above-notes">
-            <Button label="Compare with known_hosts lines…" on_press=Callback::new(move |()| open.set(true))/>
+            <Button label="Verify with known_hosts…" on_press=Callback::new(move |()| open.set(true))/>
         </div>
-        <Dialog open=open title="Compare with known_hosts lines">{paste_form(open)}</Dialog>
+        <Dialog open=open title="Verify host keys with known_hosts">{paste_form(open)}</Dialog>
     }
     .boxed()
 }
@@ -93,8 +94,9 @@ fn paste_form(open: RwSignal<bool>) -> AnyView {
             Ok(())
         });
     });
-    let hint = "From a machine that knows the hosts, or from ssh-keyscan run where nobody can stand between. Each host that shows a key of its lines is trusted.";
-    form(task, submit, lines.fields(task, 8, hint), yes_or_cancel("Compare", task, open))
+    let hint = "Paste entries from a trusted machine, or ssh-keyscan output from a trusted network. Hosts with a matching \
+     key are trusted.";
+    form(task, submit, lines.fields(task, 8, hint), yes_or_cancel("Verify", task, open))
 }
 
 #[cfg(test)]
@@ -118,8 +120,8 @@ mod tests {
         };
         assert_eq!(
             said(&taken),
-            "2 hosts trusted; 1 host refused: c; 1 host judged once reached; authority corp trusted"
+            "2 hosts trusted; 1 host rejected: c; 1 host pending verification; host CA corp trusted"
         );
-        assert_eq!(said(&LinesTaken::default()), "The hosts that the lines name are trusted already");
+        assert_eq!(said(&LinesTaken::default()), "The hosts in these entries are already trusted");
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn label_form(now: &[String], open: RwSignal<bool>, save: Save) -> An
             let saved = save(words(typed));
             async move {
                 saved.await?;
-                toasts.say("The labels were saved");
+                toasts.say("Labels saved");
                 let _ = open.try_set(false);
                 Ok(())
             }

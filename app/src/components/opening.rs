@@ -62,7 +62,7 @@ impl Opening {
                 }
                 let asked = rpc::opened::opened_snapshot(opened.id.clone()).await;
                 if asked.is_err_and(|AppError(problem)| problem.kind == ProblemKind::NotFound) {
-                    let closed = Problem::new(ProblemKind::NotFound, "The snapshot was closed meanwhile");
+                    let closed = Problem::new(ProblemKind::NotFound, "The snapshot is no longer open");
                     let _ = self.task.problem.try_set(Some(closed));
                     gone.try_run(());
                     return;
@@ -80,7 +80,7 @@ impl Opening {
             let phase = self.told.with(|told| told.as_ref().map(|told| told.phase));
             match phase {
                 Some(OpeningPhase::Fetching) if max > 0 => view! {
-                    <progress aria-label="Bytes brought" value=now.min(max).to_string() max=max.to_string()></progress>
+                    <progress aria-label="Transfer progress" value=now.min(max).to_string() max=max.to_string()></progress>
                 }
                 .into_any(),
                 Some(OpeningPhase::Failed) => ().into_any(),
@@ -90,7 +90,7 @@ impl Opening {
         let again = Callback::new(move |()| self.open(then));
         let shown = move || {
             if self.task.problem.with(Option::is_some) {
-                view! { <Button label="Try again" look=Look::Primary busy=self.task.busy on_press=again/> }.into_any()
+                view! { <Button label="Retry" look=Look::Primary busy=self.task.busy on_press=again/> }.into_any()
             } else {
                 bar()
             }
@@ -130,7 +130,7 @@ pub(crate) async fn until_open(
 }
 
 fn failed(told: &OpenedSnapshot) -> Problem {
-    Problem::new(ProblemKind::Conflict, format!("The snapshot {} could not be opened", told.name))
+    Problem::new(ProblemKind::Conflict, format!("Cannot open snapshot {}", told.name))
         .with_detail(told.problem.clone())
 }
 
@@ -138,15 +138,15 @@ fn phase_words(told: &Option<OpenedSnapshot>) -> String {
     let Some(told) = told else { return "Opening the snapshot…".into() };
     match told.phase {
         OpeningPhase::Fetching if told.bytes.0 == 0 => {
-            "Bringing etcd’s programs and the snapshot to the console’s machine…".into()
+            "Transferring the etcd binaries and the snapshot to the console host…".into()
         }
         OpeningPhase::Fetching => format!(
-            "Bringing the snapshot to the console’s machine: {} of {}",
+            "Transferring the snapshot to the console host: {} of {}",
             format::bytes(told.bytes.0),
             format::bytes(told.expected.0.max(told.bytes.0))
         ),
-        OpeningPhase::Restoring => "Restoring it into a throw-away etcd…".into(),
-        OpeningPhase::Open => "It is open".into(),
+        OpeningPhase::Restoring => "Restoring the snapshot into a temporary etcd…".into(),
+        OpeningPhase::Open => "Snapshot opened".into(),
         OpeningPhase::Failed => String::new(),
     }
 }
@@ -164,7 +164,7 @@ mod tests {
         (told.phase, told.bytes, told.expected) = (OpeningPhase::Fetching, Wide(1 << 20), Wide(3 << 20));
         assert!(phase_words(&Some(told.clone())).ends_with("1 MiB of 3 MiB"));
         told.phase = OpeningPhase::Restoring;
-        assert!(phase_words(&Some(told.clone())).contains("throw-away"));
+        assert!(phase_words(&Some(told.clone())).contains("temporary etcd"));
         (told.phase, told.problem) = (OpeningPhase::Failed, "the disk is full".into());
         let problem = failed(&told);
         assert!(problem.title.contains(&told.name) && problem.detail == "the disk is full");

@@ -88,7 +88,7 @@ fn pages(rights: &Rights) -> Vec<Place> {
         (Action::RunDangerous, "Install a cluster", ACTION, routes::INSTALL),
         (Action::RunDangerous, "Adopt a cluster", ACTION, routes::ADOPT),
         (Action::ManageHosts, "Add hosts", ACTION, routes::ADD_HOSTS),
-        (Action::ViewAudit, "Audit", "Page", routes::AUDIT),
+        (Action::ViewAudit, "Audit log", "Page", routes::AUDIT),
     ];
     let may = |action: Action| rights.allows(action, &Scope::Global);
     let settings = routes::SETTINGS_PAGES.into_iter().filter(|(.., action)| action.is_none_or(may));
@@ -195,7 +195,7 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
                 aria-expanded="true"
                 aria-controls="palette-list"
                 aria-activedescendant=move || format!("palette-{}", chosen.get())
-                placeholder="A cluster, host, page or action"
+                placeholder="Search clusters, hosts, pages and actions"
                 autocomplete="off"
                 spellcheck="false"
                 prop:value=move || typed.get()
@@ -205,7 +205,7 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
                 }
                 on:keydown=on_key
             />
-            <ul class="palette-list" id="palette-list" role="listbox" aria-label="Places">
+            <ul class="palette-list" id="palette-list" role="listbox" aria-label="Results">
                 {move || found.get().into_iter().enumerate().map(option).collect_view()}
             </ul>
         </Dialog>

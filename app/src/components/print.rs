@@ -66,7 +66,7 @@ pub(crate) fn print_head(
             {line("Cluster", cluster)}
             {line("Plan", digest)}
             {line(who.0, who.1)}
-            {line("When", at.to_utc_text())}
+            {line("Time", at.to_utc_text())}
             {line("Printed by", untrack(|| Session::get().name()))}
         </dl>
     }

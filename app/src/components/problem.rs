@@ -34,9 +34,9 @@ pub(crate) fn problem_view(problem: &Problem) -> AnyView {
 pub(crate) fn problem_page(problem: &Problem) -> AnyView {
     let heading = match problem.kind {
         ProblemKind::NotFound => "Not found",
-        ProblemKind::Forbidden => "Not allowed",
+        ProblemKind::Forbidden => "Permission denied",
         ProblemKind::Unauthenticated => "Session ended",
-        _ => "This page could not be shown",
+        _ => "Cannot load this page",
     };
     view! {
         <header class="page-head"><h1>{heading}</h1></header>

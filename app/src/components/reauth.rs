@@ -114,7 +114,7 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
     });
     reauth.hear_of_the_provider(session);
     let title = Signal::derive(move || {
-        let title = if session.password() { "Your password again" } else { "Confirm that it is you" };
+        let title = if session.password() { "Confirm your password" } else { "Confirm your identity" };
         title.to_owned()
     });
     let types = move || session.password() || session.second_factor();
@@ -127,7 +127,7 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
                     submit();
                 }
             >
-                <p>"This can do harm, so the console asks who you are. It counts for five minutes."</p>
+                <p>"This action requires reauthentication, which is valid for five minutes."</p>
                 <input type="hidden" name="username" autocomplete="username" value=session.name()/>
                 {move || session.password().then(|| view! {
                     <Field label="Password" name="reauth_password" kind="password" autocomplete="current-password" value=password/>
@@ -138,8 +138,8 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
                 {move || (!session.password()).then(at_the_provider)}
                 <ProblemBox problem=problem/>
                 <div class="form-actions">
-                    {move || types().then(|| view! { <Button label="Go on" look=Look::Primary submit=true busy=busy/> })}
-                    <Button label="Not now" on_press=Callback::new(move |()| reauth.open.set(false))/>
+                    {move || types().then(|| view! { <Button label="Continue" look=Look::Primary submit=true busy=busy/> })}
+                    <Button label="Cancel" on_press=Callback::new(move |()| reauth.open.set(false))/>
                 </div>
             </form>
         </Dialog>
@@ -150,8 +150,8 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
 /// The way of whoever has no password. It opens beside this page, so that what was reviewed stays.
 fn at_the_provider() -> AnyView {
     view! {
-        <p><a class="button" href=routes::PROVIDER_AGAIN target="_blank" rel="external noopener">"Log in again at the provider"</a></p>
-        <p class="muted" role="status">"It opens in another tab. This one goes on by itself once you have logged in there."</p>
+        <p><a class="button" href=routes::PROVIDER_AGAIN target="_blank" rel="external noopener">"Reauthenticate with single sign-on"</a></p>
+        <p class="muted" role="status">"The login page opens in a new tab. This page continues automatically after you log in."</p>
     }
     .boxed()
 }

@@ -43,7 +43,7 @@ pub(crate) fn Frame(children: Children) -> AnyView {
     watch_prints();
     let reauth = Reauth::provide();
     view! {
-        <a class="skip-link" href="#main" rel="external">"Skip to the content"</a>
+        <a class="skip-link" href="#main" rel="external">"Skip to content"</a>
         <div class="frame" class:frame-alone=move || alone.get() on:click=move |event| navigator.click(&event)>
             {move || (!alone.get()).then(|| rail(path, palette, shortcuts))}
             <main id="main" class="main" tabindex="-1" node_ref=main>
@@ -81,7 +81,7 @@ fn rail(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyView {
                     {entry(routes::HOSTS, Icon::Hosts, "Hosts", None)}
                     {entry(routes::OPERATIONS, Icon::Operations, "Operations", Some(unfinished))}
                     {entry(routes::BACKUPS, Icon::Backups, "Backups", None)}
-                    {session.may(Action::ViewAudit).then(|| entry(routes::AUDIT, Icon::Audit, "Audit", None))}
+                    {session.may(Action::ViewAudit).then(|| entry(routes::AUDIT, Icon::Audit, "Audit log", None))}
                     {entry(routes::SETTINGS, Icon::Settings, "Settings", None)}
                 </ul>
             </nav>
@@ -107,7 +107,7 @@ fn user_menu(session: Session, shortcuts: Shortcuts) -> AnyView {
     let role = move || session.role().map(|role| role.to_string());
     let go = |path: &str| Does::Go(Signal::stored(path.to_owned()));
     let entries = vec![
-        ("Your password", go(routes::SETTINGS)),
+        ("Account settings", go(routes::SETTINGS)),
         ("API tokens", go(routes::TOKENS)),
         ("Keyboard shortcuts", Does::Press(Callback::new(move |()| shortcuts.show()))),
         ("Log out", Does::Press(log_out)),
@@ -129,7 +129,7 @@ fn ended_note() -> AnyView {
     view! {
         <div class="note tone-risk" role="alert">
             {Icon::Risk.view()}
-            <p>"Your session ended; what you see is no longer kept up. "<a href=routes::LOGIN rel="external">"Log in again"</a></p>
+            <p>"Your session has ended. This page is no longer updated. "<a href=routes::LOGIN rel="external">"Log in again"</a></p>
         </div>
     }
     .boxed()
@@ -140,7 +140,7 @@ fn link_state(live: Live) -> AnyView {
         Link::Off => ("link-off", "not live, reload to refresh"),
         Link::Connecting => ("link-off", "connecting"),
         Link::Live => ("link-live", "live"),
-        Link::Lost => ("link-lost", "connection lost, trying again"),
+        Link::Lost => ("link-lost", "connection lost, reconnecting"),
         Link::Paused => ("link-off", "paused"),
         Link::Ended => ("link-lost", "session ended"),
         Link::Outdated => ("link-lost", "new version: reload the page"),

@@ -9,15 +9,15 @@ use web_sys::{Element, HtmlElement};
 
 /// Keys, and what they do.
 const KEYS: [(&[&str], &str); 9] = [
-    (&["Ctrl K", "⌘ K"], "Go to a cluster, a host or a page, or begin something"),
-    (&["/"], "Filter or search what this page lists"),
-    (&["?"], "This sheet"),
-    (&["Esc"], "Close a dialog, a menu or a list of hits"),
-    (&["↑", "↓", "Home", "End"], "Walk through a menu, the palette or the list of keys"),
-    (&["←", "→"], "Close and open a folder of keys"),
-    (&["Enter"], "Choose what is marked"),
-    (&["Ctrl S", "⌘ S"], "Save the value that is being edited"),
-    (&["Tab"], "To the next button, link or field; the first one on each page leads past the rail"),
+    (&["Ctrl K", "⌘ K"], "Go to a cluster, host or page, or start an action"),
+    (&["/"], "Filter or search the current list"),
+    (&["?"], "Show keyboard shortcuts"),
+    (&["Esc"], "Close a dialog, menu or search results"),
+    (&["↑", "↓", "Home", "End"], "Move through a menu, the command palette or the key list"),
+    (&["←", "→"], "Collapse or expand a folder"),
+    (&["Enter"], "Open the selected item"),
+    (&["Ctrl S", "⌘ S"], "Save the edited value"),
+    (&["Tab"], "Move to the next button, link or field; the first link on each page skips the navigation"),
 ];
 
 /// The sheet's state.

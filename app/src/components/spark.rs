@@ -48,7 +48,7 @@ fn spark(title: &'static str, points: &[Option<u32>], words: fn(u32) -> String) 
         HEIGHT + 4,
         path(points, span.least, span.most)
     );
-    Some(Spark { title, words: format!("{now} now, {least} to {most}"), svg })
+    Some(Spark { title, words: format!("{now} now, range {least} to {most}"), svg })
 }
 
 /// A line through the points, lifted over gaps; a point by itself is a dot.
@@ -98,14 +98,14 @@ mod tests {
     fn the_words_say_what_the_line_shows() {
         let all = sparks(&trend(vec![Some(17 << 10), Some(19 << 10), Some(18 << 10)]));
         assert_eq!(all.len(), 1);
-        assert_eq!((all[0].title, all[0].words.as_str()), ("Database", "18 MiB now, 17 MiB to 19 MiB"));
+        assert_eq!((all[0].title, all[0].words.as_str()), ("Database", "18 MiB now, range 17 MiB to 19 MiB"));
         let other = Trend {
             revision_rate: vec![Some(0), Some(12_345)],
             commit_micros: vec![Some(2500); 2],
             ..Trend::default()
         };
         let words: Vec<String> = sparks(&other).into_iter().map(|spark| spark.words).collect();
-        assert_eq!(words, ["12.3/s now, 0.0/s to 12.3/s", "2.5 ms now, 2.5 ms to 2.5 ms"]);
+        assert_eq!(words, ["12.3/s now, range 0.0/s to 12.3/s", "2.5 ms now, range 2.5 ms to 2.5 ms"]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(crate) fn Sure(
     open: RwSignal<bool>,
     #[prop(into)] title: Signal<String>,
     #[prop(into)] yes: Signal<String>,
-    #[prop(default = "Keep it")] no: &'static str,
+    #[prop(default = "Cancel")] no: &'static str,
     #[prop(default = Look::Danger)] look: Look,
     #[prop(optional)] task: Option<Task>,
     #[prop(optional, into)] disabled: Signal<bool>,

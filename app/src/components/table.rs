@@ -134,7 +134,7 @@ pub(crate) fn DataTable(
                     </tbody>
                 </table>
             </div>
-            <p class="table-none" role="status">{move || none().then_some("Nothing matches the filter.")}</p>
+            <p class="table-none" role="status">{move || none().then_some("No rows match the filter.")}</p>
         </div>
     }
     .boxed()

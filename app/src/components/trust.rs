@@ -23,9 +23,9 @@ pub(crate) fn waits(host: &HostSummary) -> bool {
 /// What a host is trusted by, in words.
 pub(crate) fn trusted_by(host: &HostSummary) -> &'static str {
     match &host.trust {
-        Trust::Trusted { ca: Some(_), .. } => "the certificate of a host authority",
-        Trust::Trusted { .. } => "its own key",
-        _ => "nothing yet",
+        Trust::Trusted { ca: Some(_), .. } => "Host CA certificate",
+        Trust::Trusted { .. } => "Pinned host key",
+        _ => "Not trusted",
     }
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn trust_card(host: &HostSummary, done: Callback<()>) -> AnyView {
 fn unreached(host: &HostSummary, done: Callback<()>) -> AnyView {
     let (tried, reason) = match &host.contact {
         Contact::Failed { reason, .. } => (true, reason.clone()),
-        _ => (false, "Its key is being fetched…".to_owned()),
+        _ => (false, "Fetching the host key…".to_owned()),
     };
     let task = Task::new();
     let may = Session::get().may(Action::ManageHosts);
@@ -53,7 +53,7 @@ fn unreached(host: &HostSummary, done: Callback<()>) -> AnyView {
             <div>
                 <p class="note-title">{host.name.clone()}" · "<code>{host.target()}</code></p>
                 <p>{reason}</p>
-                {(tried && may).then(|| view! { <Button label="Try again" busy=task.busy on_press=again/> })}
+                {(tried && may).then(|| view! { <Button label="Retry" busy=task.busy on_press=again/> })}
                 <ProblemBox problem=task.problem/>
             </div>
         </section>
@@ -94,7 +94,7 @@ fn ask(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], done: Callba
             let (id, name, fingerprints) = (id.clone(), name.clone(), fingerprints.clone());
             async move {
                 rpc::hosts::trust_host(id, fingerprints).await?;
-                toasts.say(format!("{name} is trusted; its facts are being gathered"));
+                toasts.say(format!("{name} is trusted. Gathering facts."));
                 done.try_run(());
                 Ok(())
             }
@@ -112,18 +112,20 @@ fn ask(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], done: Callba
                 {warning.map(|warning| view! { <p>{warning}"."</p> })}
                 <p>
                     {if changed {
-                        "The host offers another key than the trusted one. It was reinstalled, or somebody is in between. Nothing is sent to it until you decide."
+                        "The host key has changed. The host may have been reinstalled, or this may be a \
+                         man-in-the-middle attack. The console sends nothing to this host until you trust the \
+                         new key."
                     } else {
-                        "Compare with what the host itself prints, then trust it."
+                        "Compare the fingerprint with the one on the host before you trust it."
                     }}
                 </p>
-                <ul class="fingerprints">{offered.iter().map(|k| fingerprint("offers", k)).collect_view()}</ul>
+                <ul class="fingerprints">{offered.iter().map(|k| fingerprint("offered", k)).collect_view()}</ul>
                 {changed.then(|| view! { <ul class="fingerprints">{pinned.iter().map(|k| fingerprint("trusted", k)).collect_view()}</ul> })}
                 <p class="muted">"On the host: "<code>"ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"</code></p>
                 {Session::get().may(Action::ManageHosts).then(|| view! {
                     <div class="form-actions">
                         <Button label=label look=look busy=task.busy on_press=trust/>
-                        <Button label="Fetch its keys again" look=Look::Bare busy=task.busy on_press=fetch/>
+                        <Button label="Fetch host keys again" look=Look::Bare busy=task.busy on_press=fetch/>
                     </div>
                 })}
                 <ProblemBox problem=task.problem/>

@@ -150,7 +150,7 @@ impl Upload {
         view! {
             <div class="upload">
                 <p role="status"><bdi>{name}</bdi>" "{sent_words(sent, of, then)}</p>
-                <progress aria-label="Sent" value=sent.to_string() max=of.max(1).to_string()></progress>
+                <progress aria-label="Upload progress" value=sent.to_string() max=of.max(1).to_string()></progress>
                 <Button label="Cancel" on_press=cancel/>
             </div>
         }
@@ -166,9 +166,9 @@ fn bytes(number: f64) -> u64 {
 /// How much was sent; what follows takes as long as it takes to read the file.
 fn sent_words(sent: u64, of: u64, then: &str) -> String {
     if of > 0 && sent >= of {
-        return format!("{} sent; {then}…", format::bytes(of));
+        return format!("{} uploaded; {then}…", format::bytes(of));
     }
-    format!("{} of {} sent", format::bytes(sent), format::bytes(of))
+    format!("{} of {} uploaded", format::bytes(sent), format::bytes(of))
 }
 
 #[cfg(test)]
@@ -177,9 +177,9 @@ mod tests {
 
     #[test]
     fn an_upload_says_how_far_it_is_and_what_comes_then() {
-        let words = |sent, of| sent_words(sent, of, "the console reads it");
-        assert_eq!(words(1 << 20, 3 << 20), "1 MiB of 3 MiB sent");
-        assert_eq!(words(3 << 20, 3 << 20), "3 MiB sent; the console reads it…");
-        assert_eq!(words(0, 0), "0 B of 0 B sent");
+        let words = |sent, of| sent_words(sent, of, "verifying");
+        assert_eq!(words(1 << 20, 3 << 20), "1 MiB of 3 MiB uploaded");
+        assert_eq!(words(3 << 20, 3 << 20), "3 MiB uploaded; verifying…");
+        assert_eq!(words(0, 0), "0 B of 0 B uploaded");
     }
 }

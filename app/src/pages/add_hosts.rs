@@ -63,16 +63,17 @@ pub(crate) fn AddHosts() -> AnyView {
         {move || first.get().then(|| view! {
             {entry::progress(1)}
             <p class="note tone-info">
-                "The file master.key beside the database opens everything that is sealed in it. Keep a copy of it elsewhere, never in the same backup."
+                "The master key (master.key, next to the database) decrypts all secrets in the database. Back \
+                 it up separately from the database."
             </p>
         })}
-        <section class="panel" aria-label="The console's key">
-            <h2>"1. Let the console in"</h2>
-            <p>"Run this on each host, as the login that the console will use:"</p>
+        <section class="panel" aria-label="Console SSH key">
+            <h2>"1. Authorize the console's SSH key"</h2>
+            <p>"Run this command on each host as the SSH user that the console will use:"</p>
             {load(key, key_box)}
         </section>
         <section class="panel" aria-label="Hosts to add">
-            <h2>"2. Name the hosts"</h2>
+            <h2>"2. Enter the hosts"</h2>
             {load(Data::new(rpc::hosts::host_choices), |choices| view! { <AddForm choices=choices/> }.boxed())}
         </section>
     }
@@ -82,9 +83,10 @@ pub(crate) fn AddHosts() -> AnyView {
 /// The key's line and its public half.
 pub(crate) fn key_box(key: ConsoleKey) -> AnyView {
     view! {
-        <CopyBox text=key.one_liner what="Line"/>
+        <CopyBox text=key.one_liner what="Command"/>
         <p class="muted">
-            "Or put the public key there yourself. Where a login has a password, the console can do it: on the host's page, once its key is trusted."
+            "Or install the public key manually. If the SSH user has a password, the console can install the \
+             key: trust the host key, then open the host's page."
         </p>
         <CopyBox text=key.public_key what="Key"/>
         <p class="muted">"Fingerprint "<code>{key.fingerprint}</code></p>
@@ -127,13 +129,13 @@ fn AddForm(choices: Choices) -> AnyView {
             let (hosts, secret) = (hosts.clone(), secret.clone());
             async move {
                 let added = rpc::hosts::add_hosts(hosts, secret, known.pasted()).await?;
-                toasts.say(format!("{} added; compare the keys next", format::plural(added.len(), "host")));
+                toasts.say(format!("{} added. Verify the host keys next.", format::plural(added.len(), "host")));
                 navigator.go(routes::HOSTS);
                 Ok(())
             }
         });
     });
-    let mut options = vec![("guess".to_owned(), "By the login: root is root, others use sudo".to_owned())];
+    let mut options = vec![("guess".to_owned(), "Automatic: sudo unless the user is root".to_owned())];
     options.extend(host_edit::elevation_options());
     let asks = memo(move || elevation.with(|e| e == "sudo_password"));
     let label = Signal::derive(move || match lines.with(|l| l.hosts.len()) {
@@ -148,16 +150,16 @@ fn AddForm(choices: Choices) -> AnyView {
             <p class="muted" role="status">{format!("Ignored variables: {names}")}</p>
         }))}
         {(!hosts.is_empty()).then(|| view! {
-            <Select label="Reached" name="jump" value=jump options=host_edit::way_options(hosts) hint="A host that the console cannot dial is reached through one that it can."/>
+            <Select label="Connection" name="jump" value=jump options=host_edit::way_options(hosts) hint="Use a jump host if the console cannot reach these hosts directly."/>
         })}
         {(!keys.is_empty()).then(|| view! {
-            <Select label="Logs in with" name="key" value=key options=host_edit::key_options(keys)/>
+            <Select label="SSH key" name="key" value=key options=host_edit::key_options(keys)/>
         })}
         <Select label="Root access" name="elevation" value=elevation options=options/>
         {move || asks.get().then(|| view! {
-            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="The same for these hosts; kept sealed, never shown again."/>
+            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="Used for all these hosts. Stored encrypted and never shown again."/>
         })}
-        {known.fields(task, 3, "If you have some: hosts that show a key that they name are trusted at once, the others wait for you.")}
+        {known.fields(task, 3, "Optional. Hosts with a matching key are trusted immediately. Verify the others manually.")}
     };
     let button = view! { <Button label=label look=Look::Primary submit=true busy=task.busy/> };
     form(task, add, fields.into_any(), button.into_any())

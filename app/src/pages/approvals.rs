@@ -28,9 +28,9 @@ use quorate_domain::{
 const COLUMNS: [Column; 6] = [
     Column::text("Request"),
     Column::text("State"),
-    Column::text("Asked by"),
+    Column::text("Requested by"),
     Column::text("Reason"),
-    Column::text("Asked"),
+    Column::text("Requested"),
     Column::text("Expires"),
 ];
 
@@ -38,7 +38,7 @@ const COLUMNS: [Column; 6] = [
 fn standing(request: &ApprovalRequest) -> (Tone, String) {
     let by = &request.decided_by;
     match request.state {
-        ApprovalState::Open => (Tone::Risk, "Waits for a second person".into()),
+        ApprovalState::Open => (Tone::Info, "Awaiting approval".into()),
         ApprovalState::Approved => (Tone::Ok, format!("Approved by {by}")),
         ApprovalState::Rejected => (Tone::Quiet, format!("Rejected by {by}")),
         ApprovalState::Withdrawn => (Tone::Quiet, "Withdrawn".into()),
@@ -110,9 +110,9 @@ pub(crate) fn Approvals() -> AnyView {
             view! {
                 {move || if none.get() {
                     empty_state(
-                        "Nothing waits for a second person",
-                        "In a cluster with the two-person rule, what can destroy is asked for by one person and approved here by another. \
-                         The rule is switched on at the cluster's page, under About.",
+                        "No approval requests",
+                        "With the two-person rule, a destructive operation requested by one user must be \
+                         approved here by another. Enable the rule on the cluster's page, under About.",
                         ().into_any(),
                     )
                 } else {
@@ -136,9 +136,9 @@ pub(crate) fn waiting(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>
     let panel = move || {
         some.get().then(|| {
             view! {
-                <section class="panel" aria-label="Waiting for a second person">
-                    <h2>"Waiting for a second person"</h2>
-                    <DataTable caption="Waiting for a second person" columns=&COLUMNS rows=rows/>
+                <section class="panel" aria-label="Pending approval requests">
+                    <h2>"Pending approval requests"</h2>
+                    <DataTable caption="Pending approval requests" columns=&COLUMNS rows=rows/>
                 </section>
             }
             .boxed()
@@ -170,6 +170,6 @@ mod tests {
     fn who_decided_is_said_in_words() {
         let decided = |state| ApprovalRequest { state, decided_by: "bea".into(), ..sample::approval() };
         assert_eq!(standing(&decided(ApprovalState::Approved)).1, "Approved by bea");
-        assert_eq!(standing(&sample::approval()), (Tone::Risk, "Waits for a second person".into()));
+        assert_eq!(standing(&sample::approval()), (Tone::Info, "Awaiting approval".into()));
     }
 }

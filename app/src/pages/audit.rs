@@ -27,14 +27,14 @@ use leptos_router::hooks::use_location;
 use quorate_domain::audit::{AuditEvent, AuditOutcome, AuditPage, AuditShipping};
 
 const COLUMNS: [Column; 8] = [
-    Column::text("When"),
-    Column::text("Who"),
-    Column::text("What"),
-    Column::text("About"),
+    Column::text("Time"),
+    Column::text("Actor"),
+    Column::text("Action"),
+    Column::text("Object"),
     Column::text("Outcome"),
     Column::text("Detail"),
-    Column::text("From"),
-    Column::number("Row"),
+    Column::text("Source"),
+    Column::number("Sequence"),
 ];
 
 fn row(event: &AuditEvent) -> Row {
@@ -73,7 +73,7 @@ pub(crate) fn Audit() -> AnyView {
         <a class=Look::Plain.class() href=move || file("ndjson") download="audit.ndjson" rel="external">"Export NDJSON"</a>
     };
     view! {
-        {page_head("Audit", files.into_any())}
+        {page_head("Audit log", files.into_any())}
         {filter_form(query)}
         {load(data, move |page| trail(page, &query.with_untracked(|query| Asked::read(query))))}
     }
@@ -145,7 +145,7 @@ fn filter_form(query: Memo<String>) -> AnyView {
         <form
             class="audit-filter"
             role="search"
-            aria-label="Filter the audit trail"
+            aria-label="Filter the audit log"
             method="get"
             action=routes::AUDIT
             on:submit=move |event| {
@@ -154,12 +154,12 @@ fn filter_form(query: Memo<String>) -> AnyView {
             }
         >
             <Field label="Text" name="text" kind="search" value=form.text/>
-            <Field label="Who" name="actor" value=form.actor/>
-            <Field label="What" name="action" value=form.action placeholder="host.trust"/>
-            <Field label="About" name="object" value=form.object/>
+            <Field label="Actor" name="actor" value=form.actor/>
+            <Field label="Action" name="action" value=form.action placeholder="host.trust"/>
+            <Field label="Object" name="object" value=form.object/>
             <Select label="Outcome" name="outcome" value=form.outcome options=outcomes/>
-            <Field label="From day (UTC)" name="from" kind="date" value=form.from/>
-            <Field label="To day (UTC)" name="until" kind="date" value=form.until/>
+            <Field label="Start date (UTC)" name="from" kind="date" value=form.from/>
+            <Field label="End date (UTC)" name="until" kind="date" value=form.until/>
             <div class="form-actions">
                 <Button label="Filter" look=Look::Primary submit=true/>
                 {link_button(Look::Bare, routes::AUDIT, "Show all")}
@@ -184,15 +184,15 @@ fn rows(page: &AuditPage, asked: &Asked) -> AnyView {
     if !page.events.is_empty() {
         let rows: Vec<Row> = page.events.iter().map(row).collect();
         return view! {
-            <div class="audit-rows"><DataTable caption="Audit trail" columns=&COLUMNS rows=Signal::stored(rows)/></div>
+            <div class="audit-rows"><DataTable caption="Audit log" columns=&COLUMNS rows=Signal::stored(rows)/></div>
         }
         .boxed();
     }
     if asked.is_open() && asked.before.is_none() {
-        return empty_state("Nothing yet", "Every login, change and refusal is kept here, for ever.", ().into_any());
+        return empty_state("No audit events yet", "Logins, changes and denied requests are recorded here permanently.", ().into_any());
     }
     let all = link_button(Look::Plain, routes::AUDIT, "Show all");
-    empty_state("No row fits", "Take something out of the filter, or show all rows.", all)
+    empty_state("No matching events", "Change the filter, or show all events.", all)
 }
 
 /// Links to older rows and back to the newest.
@@ -203,27 +203,27 @@ fn pages(next: Option<i64>, asked: &Asked) -> AnyView {
     if newest.is_none() && older.is_none() {
         return ().into_any();
     }
-    view! { <nav class="audit-pages" aria-label="Pages of the audit trail">{newest}{older}</nav> }.boxed()
+    view! { <nav class="audit-pages" aria-label="Audit log pages">{newest}{older}</nav> }.boxed()
 }
 
 /// How sending to one place goes; a warning while it does not.
 fn ship(ship: &AuditShipping) -> AnyView {
     let waiting = ship.waiting.unsigned_abs();
-    let waiting = format!("{} {}", format::counted(waiting, "row"), if waiting == 1 { "waits" } else { "wait" });
+    let waiting = format!("{} pending", format::counted(waiting, "event"));
     if ship.problem.is_empty() {
-        let at = ship.at.map(|at| view! { ", last "{time::ago(at)} }.into_any());
+        let at = ship.at.map(|at| view! { ", last sent "{time::ago(at)} }.into_any());
         return view! {
-            <p class="muted">"Rows are sent to "{ship.target.clone()}": "{waiting}{at}"."</p>
+            <p class="muted">"Forwarding events to "{ship.target.clone()}": "{waiting}{at}"."</p>
         }
         .boxed();
     }
-    let since = ship.failing_since.map(|at| view! { "Since "{time::ago(at)}": " }.into_any());
+    let since = ship.failing_since.map(|at| view! { "First failed "{time::ago(at)}": " }.into_any());
     view! {
         <div class="note tone-risk" role="alert">
             {Icon::Risk.view()}
             <div>
-                <p class="note-title">"Rows do not arrive at "{ship.target.clone()}</p>
-                <p>{since}{ship.problem.clone()}". "{waiting}", and the console tries again by itself."</p>
+                <p class="note-title">"Cannot forward audit events to "{ship.target.clone()}</p>
+                <p>{since}{ship.problem.clone()}". "{waiting}". The console retries automatically."</p>
             </div>
         </div>
     }

@@ -65,7 +65,7 @@ fn other_way(offer: rpc::access::LoginOffer, next: Memo<String>) -> AnyView {
         offer.refused.filter(|_| asked).map(|problem| view! { <div role="alert">{problem_view(&problem)}</div> });
     let button = offer.button.map(|words| {
         let to = move || format!("{}?next={}", routes::PROVIDER, routes::escape(&next.get()));
-        let or = if offer.admins_only { "Or, as an admin, with a password:" } else { "Or with a password:" };
+        let or = if offer.admins_only { "Or log in with a password (admins only):" } else { "Or log in with a password:" };
         view! {
             <a class=Look::Primary.class() href=to rel="external">{words}</a>
             <p class="muted">{or}</p>
@@ -87,13 +87,13 @@ pub(crate) fn Again() -> AnyView {
     let content = move |offer: rpc::access::LoginOffer| {
         match offer.refused.filter(|_| asked) {
         Some(problem) => {
-            let begin = view! { <p><a href=routes::PROVIDER_AGAIN rel="external">"Try once more"</a></p> };
+            let begin = view! { <p><a href=routes::PROVIDER_AGAIN rel="external">"Retry"</a></p> };
             view! { {problem_view(&problem)} {begin.boxed()} }.into_any()
         }
-        None => view! { <p role="status">"Go back to where you came from: it goes on by itself. This tab can be closed."</p> }.boxed(),
+        None => view! { <p role="status">"You can close this tab. The original tab continues automatically."</p> }.boxed(),
     }
     };
-    plain_card("You at the provider", load(offer, content))
+    plain_card("Reauthentication", load(offer, content))
 }
 
 /// Making the first admin.
@@ -115,9 +115,9 @@ pub(crate) fn Setup() -> AnyView {
     };
     card("Set up this console", rpc::access::RedeemSetup::PATH, submit, view! {
         {progress(0)}
-        <Field label="One-time code" name="code" mono=true value=code error=task.field("code") hint="From the terminal, or the file it names. It ends after 30 minutes."/>
-        <Field label="Name" name="name" autocomplete="username" value=name error=task.field("name") hint="Your login name; this is the first admin."/>
-        <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field("password") hint="At least 12 characters; a few words are good."/>
+        <Field label="One-time code" name="code" mono=true value=code error=task.field("code") hint="Printed in the terminal, or saved in the file named there. Expires after 30 minutes."/>
+        <Field label="Name" name="name" autocomplete="username" value=name error=task.field("name") hint="Login name of the first admin."/>
+        <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field("password") hint="At least 12 characters. A passphrase is recommended."/>
         <ProblemBox problem=task.general()/>
         <Button label="Create the first admin" look=Look::Primary submit=true busy=task.busy/>
     }.boxed())
@@ -141,7 +141,7 @@ pub(crate) fn Invite() -> AnyView {
     };
     card("Choose your password", rpc::access::RedeemInvite::PATH, submit, view! {
         <Field label="One-time code" name="code" mono=true value=code error=task.field("code") hint="From the admin who invited you."/>
-        <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field("password") hint="At least 12 characters; a few words are good."/>
+        <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field("password") hint="At least 12 characters. A passphrase is recommended."/>
         <ProblemBox problem=task.general()/>
         <Button label="Set the password and log in" look=Look::Primary submit=true busy=task.busy/>
     }.boxed())
@@ -149,13 +149,13 @@ pub(crate) fn Invite() -> AnyView {
 
 /// The three steps of a set-up, with `now` marked.
 pub(crate) fn progress(now: usize) -> AnyView {
-    let steps = ["You", "The console's SSH key", "The first hosts"];
+    let steps = ["Admin account", "Console SSH key", "Hosts"];
     let items = steps
         .into_iter()
         .enumerate()
         .map(|(i, words)| view! { <li aria-current=(i == now).then_some("step")>{words}</li> }.boxed())
         .collect_view();
-    view! { <ol class="setup-steps" aria-label="Set-up">{items}</ol> }.boxed()
+    view! { <ol class="setup-steps" aria-label="Setup">{items}</ol> }.boxed()
 }
 
 fn card(title: &'static str, action: &'static str, submit: impl Fn() + 'static, fields: AnyView) -> AnyView {

@@ -196,8 +196,8 @@ fn left_words(left: usize, filtered: bool) -> Option<String> {
     let many = format::plural(left, "cluster");
     match (left, filtered) {
         (0, _) => None,
-        (_, true) => Some(format!("The filter leaves out {many}.")),
-        (_, false) => Some(format!("{many} more; a filter finds them.")),
+        (_, true) => Some(format!("{many} hidden by the filter.")),
+        (_, false) => Some(format!("{many} not shown. Use the filter to find them.")),
     }
 }
 
@@ -250,7 +250,7 @@ fn attention_panel(needs: &[&Attention], silenced: bool) -> AnyView {
         })
         .collect_view();
     let (class, title) = if silenced {
-        ("attention attention-quiet", "Silenced by maintenance")
+        ("attention attention-quiet", "Silenced by a maintenance window")
     } else {
         ("attention", "Needs attention")
     };
@@ -271,7 +271,7 @@ fn nothing_yet() -> AnyView {
     } else {
         ().into_any()
     };
-    empty_state("No clusters yet", "Register the servers as hosts first, then install etcd on three of them.", action)
+    empty_state("No clusters yet", "Add your servers as hosts, then install etcd on three of them.", action)
 }
 
 #[cfg(test)]
@@ -327,8 +327,8 @@ mod tests {
     #[test]
     fn what_is_not_in_the_list_is_counted() {
         assert_eq!(left_words(0, true), None);
-        assert_eq!(left_words(1, true).as_deref(), Some("The filter leaves out 1 cluster."));
-        assert_eq!(left_words(140, false).as_deref(), Some("140 clusters more; a filter finds them."));
+        assert_eq!(left_words(1, true).as_deref(), Some("1 cluster hidden by the filter."));
+        assert_eq!(left_words(140, false).as_deref(), Some("140 clusters not shown. Use the filter to find them."));
     }
 
     #[test]

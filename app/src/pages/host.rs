@@ -99,7 +99,7 @@ fn page(first: HostPage) -> AnyView {
                 <section class="panel" aria-label="Checks">
                     <h2>"Checks"</h2>
                     {move || list.with(|list| if list.is_empty() {
-                        view! { <p class="muted">"They come with the facts, after the host is trusted and reached."</p> }.boxed()
+                        view! { <p class="muted">"Checks run after the host key is trusted and the console has connected."</p> }.boxed()
                     } else {
                         checks::check_list(list, false)
                     })}
@@ -120,12 +120,12 @@ fn failed(host: &HostSummary) -> Option<AnyView> {
     if trust::waits(host) {
         return None;
     }
-    let older = host.facts.is_some().then_some(" The facts below are from before.");
+    let older = host.facts.is_some().then_some(" The facts below may be out of date.");
     Some(
         view! {
             <div class="note tone-bad" role="alert">
                 {Icon::Bad.view()}
-                <div><p class="note-title">{reason.clone()}</p><p>"Tried "{crate::components::time::ago(*at)}"."{older}</p></div>
+                <div><p class="note-title">{reason.clone()}</p><p>"Last attempt "{crate::components::time::ago(*at)}"."{older}</p></div>
             </div>
         }
         .boxed(),
@@ -135,21 +135,21 @@ fn failed(host: &HostSummary) -> Option<AnyView> {
 /// `cluster`: the name of the one that it carries a member of, once the tab knows it.
 fn facts(host: &HostSummary, (ways, keys): &Choices, cluster: Option<String>) -> AnyView {
     let elevation = match host.elevation {
-        Elevation::Root => "login is root".to_owned(),
+        Elevation::Root => "logs in as root".to_owned(),
         Elevation::Sudo => "sudo without a password".to_owned(),
-        Elevation::SudoPassword if host.has_password => "sudo, password kept sealed".to_owned(),
+        Elevation::SudoPassword if host.has_password => "sudo, password stored encrypted".to_owned(),
         Elevation::SudoPassword => "sudo, password missing".to_owned(),
     };
     let mut list = vec![
-        ("Reached", way(host, ways)),
-        ("Logs in with", Cell::Text(key(host, keys))),
-        ("Trusted by", Cell::Text(trust::trusted_by(host).into())),
+        ("Connection", way(host, ways)),
+        ("SSH key", Cell::Text(key(host, keys))),
+        ("Trust", Cell::Text(trust::trusted_by(host).into())),
         ("Root access", Cell::Text(elevation)),
         (
-            "Carries",
-            host.cluster.as_ref().map_or(Cell::Text("no cluster".into()), |id| Cell::Link {
+            "Cluster",
+            host.cluster.as_ref().map_or(Cell::Text("none".into()), |id| Cell::Link {
                 href: routes::cluster(id),
-                text: format!("a member of {}", cluster.as_deref().unwrap_or("a cluster")),
+                text: format!("member of {}", cluster.as_deref().unwrap_or("a cluster")),
             }),
         ),
         ("Added", Cell::Ago(host.created_at)),
@@ -163,20 +163,20 @@ fn facts(host: &HostSummary, (ways, keys): &Choices, cluster: Option<String>) ->
 }
 
 fn way(host: &HostSummary, ways: &[(HostId, String)]) -> Cell {
-    let Some(jump) = &host.jump else { return Cell::Text("directly from the console".into()) };
+    let Some(jump) = &host.jump else { return Cell::Text("direct".into()) };
     let name = ways.iter().find(|(id, _)| id == jump).map_or_else(|| jump.to_string(), |(_, name)| name.clone());
-    Cell::Link { href: routes::host(jump), text: format!("through {name}") }
+    Cell::Link { href: routes::host(jump), text: format!("via {name}") }
 }
 
 fn key(host: &HostSummary, keys: &[(SshKeyId, String)]) -> String {
-    let Some(key) = &host.key else { return "the console's own key".into() };
+    let Some(key) = &host.key else { return "Console SSH key".into() };
     keys.iter().find(|(id, _)| id == key).map_or_else(|| key.to_string(), |(_, name)| name.clone())
 }
 
 fn machine(f: &HostFacts) -> Vec<(&'static str, Cell)> {
-    let disk = f.disk.as_ref().map_or("not measured (etcd runs here, or no root yet)".to_owned(), |d| {
+    let disk = f.disk.as_ref().map_or("not measured (etcd is running, or no root access yet)".to_owned(), |d| {
         format!(
-            "mean {}, worst {} of {} synced 2 KiB writes for {}",
+            "mean {}, max {} over {} synced 2 KiB writes for {}",
             format::millis(d.mean_micros),
             format::millis(d.max_micros),
             d.writes,
@@ -189,34 +189,34 @@ fn machine(f: &HostFacts) -> Vec<(&'static str, Cell)> {
         .map(|p| format!("{} ({})", p.port, p.process.as_deref().unwrap_or("unknown process")))
         .collect();
     vec![
-        ("Checked", Cell::Ago(f.taken_at)),
+        ("Last checked", Cell::Ago(f.taken_at)),
         ("Hostname", Cell::Text(f.hostname.clone())),
-        ("System", Cell::Text(f.os.clone())),
+        ("OS", Cell::Text(f.os.clone())),
         ("Kernel", Cell::Text(format!("{} {}", f.kernel, f.machine))),
         ("systemd", Cell::Text(f.systemd.map_or("no".into(), |v| v.to_string()))),
         ("CPUs", Cell::Text(f.cpus.to_string())),
         ("Memory", Cell::Text(format::bytes(f.memory.0))),
         ("Addresses", Cell::Mono(f.addresses.join(" "))),
-        ("Free for data", Cell::Text(format::bytes(f.data_free.0))),
-        ("Free for binaries", Cell::Text(format::bytes(f.bin_free.0))),
-        ("Disk sync", Cell::Text(disk)),
-        ("Clock", Cell::Text(format!("{} ms against the console", f.clock_offset_millis))),
+        ("Free space (data)", Cell::Text(format::bytes(f.data_free.0))),
+        ("Free space (binaries)", Cell::Text(format::bytes(f.bin_free.0))),
+        ("Disk sync latency", Cell::Text(disk)),
+        ("Clock offset", Cell::Text(format!("{} ms from the console", f.clock_offset_millis))),
         ("SELinux", Cell::Text(f.selinux.clone())),
-        ("Ports in use", Cell::Text(if ports.is_empty() { "none of etcd's".into() } else { ports.join(", ") })),
+        ("Ports in use", Cell::Text(if ports.is_empty() { "no etcd ports".into() } else { ports.join(", ") })),
     ]
 }
 
 fn packages(packages: &Packages) -> (&'static str, Cell) {
     let releases: Vec<String> = packages.releases().iter().map(ToString::to_string).collect();
     let has = if releases.is_empty() { "no etcd 3.5 or later".into() } else { format!("etcd {}", releases.join(", ")) };
-    ("Packages", Cell::Text(format!("{} has {has}", packages.manager.name())))
+    ("Packages", Cell::Text(format!("{} provides {has}", packages.manager.name())))
 }
 
 fn etcd(e: &EtcdFacts) -> Vec<(&'static str, Cell)> {
     let data = match (e.data_dir_exists, e.data_dir_has_member) {
-        (_, true) => "holds member/ of an etcd",
-        (true, _) => "there, empty of etcd",
-        _ => "not there",
+        (_, true) => "contains etcd data (member/)",
+        (true, _) => "exists, no etcd data",
+        _ => "not found",
     };
     let mut unit = match &e.unit_active {
         Some(_) if e.unit_load.as_deref() == Some("masked") => "masked".to_owned(),
@@ -229,9 +229,9 @@ fn etcd(e: &EtcdFacts) -> Vec<(&'static str, Cell)> {
         unit = format!("{unit}: {}", files.join(" "));
     }
     vec![
-        ("etcd binary", Cell::Text(e.binary_version.map_or("none in /usr/bin".into(), |v| v.to_string()))),
+        ("etcd binary", Cell::Text(e.binary_version.map_or("not found in /usr/bin".into(), |v| v.to_string()))),
         ("etcd unit", Cell::Text(unit)),
-        ("etcd runs", Cell::Text(if e.running { "yes" } else { "no" }.into())),
+        ("etcd running", Cell::Text(if e.running { "yes" } else { "no" }.into())),
         ("Data directory", Cell::Text(data.into())),
     ]
 }
@@ -255,7 +255,7 @@ fn Actions(host: Memo<HostSummary>, choices: Memo<Choices>, again: Callback<()>)
                     let result = rpc::hosts::check_host(id).await;
                     again.try_run(());
                     result?;
-                    toasts.say("Facts are fresh");
+                    toasts.say("Host facts updated");
                     Ok(())
                 }
             });
@@ -275,7 +275,7 @@ fn Actions(host: Memo<HostSummary>, choices: Memo<Choices>, again: Callback<()>)
             let id = id.clone();
             async move {
                 rpc::hosts::forget_host(id).await?;
-                toasts.say("The host was forgotten; it was not touched");
+                toasts.say("Host removed from the console. The host itself was not changed.");
                 navigator.go(routes::HOSTS);
                 Ok(())
             }
@@ -296,16 +296,16 @@ fn Actions(host: Memo<HostSummary>, choices: Memo<Choices>, again: Callback<()>)
             <Button label="Edit" on_press=Callback::new(move |()| edit.set(true))/>
             <Button label="Labels…" look=Look::Bare on_press=Callback::new(move |()| labelling.set(true))/>
             {move || trusted.get().then(|| view! {
-                <Button label="Put key there…" look=Look::Bare on_press=Callback::new(move |()| place.set(true))/>
+                <Button label="Install SSH key…" look=Look::Bare on_press=Callback::new(move |()| place.set(true))/>
             })}
-            <Button label="Forget…" look=Look::Bare on_press=Callback::new(move |()| forget.set(true))/>
+            <Button label="Remove from console…" look=Look::Bare on_press=Callback::new(move |()| forget.set(true))/>
         })}
         <ProblemBox problem=unsaid/>
         <Dialog open=labelling title="Labels">{labels()}</Dialog>
         <EditDialog open=edit host=host choices=choices done=again/>
         <PlaceKeyDialog open=place host=host done=again/>
-        <Sure open=forget title="Forget this host?" yes="Forget" task=task on_yes=drop>
-            <p>"The console forgets its keys, facts and password. The host itself is not touched."</p>
+        <Sure open=forget title="Remove this host from the console?" yes="Remove" task=task on_yes=drop>
+            <p>"The console deletes the stored host keys, facts and password. The host itself is not changed."</p>
         </Sure>
     }
     .boxed()

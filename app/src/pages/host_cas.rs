@@ -23,12 +23,12 @@ pub(crate) fn sections() -> AnyView {
     let cas = Data::new(rpc::hosts::host_cas);
     let again = Callback::new(move |()| cas.refetch());
     view! {
-        <section class="panel" aria-label="Host authorities">
-            <h2>"Host authorities"</h2>
+        <section class="panel" aria-label="Host certificate authorities">
+            <h2>"Host certificate authorities"</h2>
             {load(cas, move |cas| list(cas, again))}
         </section>
-        <section class="panel panel-narrow" aria-label="Trust a host authority">
-            <h2>"Trust a host authority"</h2>
+        <section class="panel panel-narrow" aria-label="Add a host certificate authority">
+            <h2>"Add a host certificate authority"</h2>
             {add_form(again)}
         </section>
     }
@@ -37,7 +37,8 @@ pub(crate) fn sections() -> AnyView {
 
 fn list(cas: Vec<HostCa>, again: Callback<()>) -> AnyView {
     if cas.is_empty() {
-        let text = "None: the keys of each host are compared, by a person or with known_hosts lines. Where an SSH authority signs host keys, trust it here: hosts that show its certificate then need no comparing.";
+        let text = "No host certificate authorities (CAs). Each host key is verified manually or with known_hosts \
+         entries. Add an SSH CA to trust hosts with a certificate signed by it automatically.";
         return view! { <p class="muted">{text}</p> }.boxed();
     }
     cas.into_iter().map(|ca| card(ca, again)).collect_view().into_any()
@@ -46,12 +47,13 @@ fn list(cas: Vec<HostCa>, again: Callback<()>) -> AnyView {
 /// What removing an authority does to hosts.
 fn warning(hosts: &[String]) -> String {
     match hosts.len() {
-        0 => "No host is trusted by it. Hosts are not touched.".into(),
+        0 => "No host is trusted through this CA. No hosts are changed.".into(),
         n => format!(
-            "{} trusted by it: {}. Nothing is sent to {} until somebody compares the keys, unless another authority signed them, too; what the console does with their etcd through SSH rests as long.",
+            "{} trusted through this CA: {}. The console sends nothing to {} until the host keys are verified, \
+             unless another trusted CA also signed them. etcd management over SSH is unavailable until then.",
             if n == 1 { "1 host is".to_owned() } else { format!("{} are", format::plural(n, "host")) },
             hosts.join(", "),
-            if n == 1 { "it" } else { "them" },
+            if n == 1 { "this host" } else { "these hosts" },
         ),
     }
 }
@@ -65,7 +67,7 @@ fn card(ca: HostCa, again: Callback<()>) -> AnyView {
             let id = id.clone();
             async move {
                 rpc::hosts::remove_host_ca(id).await?;
-                toasts.say("The authority is trusted no more");
+                toasts.say("Host CA removed");
                 open.set(false);
                 again.try_run(());
                 Ok(())
@@ -73,14 +75,14 @@ fn card(ca: HostCa, again: Callback<()>) -> AnyView {
         });
     });
     let used = match ca.hosts.as_slice() {
-        [] => "no host is trusted by it".to_owned(),
-        hosts => format!("trusts {}", hosts.join(", ")),
+        [] => "not used by any host".to_owned(),
+        hosts => format!("used by {}", hosts.join(", ")),
     };
-    let (label, title) = (format!("Remove {}…", ca.name), format!("Trust {} no more?", ca.name));
+    let (label, title) = (format!("Remove {}…", ca.name), format!("Remove host CA {}?", ca.name));
     let said = warning(&ca.hosts);
     view! {
         <h3>{ca.name}</h3>
-        <p class="muted">"Vouches for "<code>{ca.patterns}</code>" · "{used}</p>
+        <p class="muted">"Valid for "<code>{ca.patterns}</code>" · "{used}</p>
         <CopyBox text=ca.key.line what="Key"/>
         <p class="muted">"Fingerprint "<code>{ca.key.fingerprint}</code></p>
         <div class="form-actions"><Button label=label look=Look::Bare on_press=Callback::new(move |()| open.set(true))/></div>
@@ -101,17 +103,17 @@ fn add_form(again: Callback<()>) -> AnyView {
             for field in [name, patterns, key] {
                 field.set(String::new());
             }
-            toasts.say("The authority is trusted; hosts that wait are asked for its certificate");
+            toasts.say("Host CA added. Checking the certificates of untrusted hosts.");
             again.try_run(());
             Ok(())
         });
     });
     let fields = view! {
         <Field label="Name" name="ca_name" value=name error=task.field("name")/>
-        <Field label="Vouches for" name="patterns" mono=true value=patterns error=task.field("patterns") placeholder="*.db.example,10.0.*" hint="Addresses by which hosts are registered, separated by commas; * stands for anything."/>
-        <TextArea label="Public key" name="public_key" value=key error=task.field("public_key") rows=3 hint="The line of the authority's .pub file: ssh-ed25519 AAAA…"/>
+        <Field label="Host patterns" name="patterns" mono=true value=patterns error=task.field("patterns") placeholder="*.db.example,10.0.*" hint="Comma-separated host addresses, as registered in the console. * is a wildcard."/>
+        <TextArea label="Public key" name="public_key" value=key error=task.field("public_key") rows=3 hint="Contents of the CA's .pub file: ssh-ed25519 AAAA…"/>
     };
-    let button = view! { <Button label="Trust it" look=Look::Primary submit=true busy=task.busy/> };
+    let button = view! { <Button label="Add host CA" look=Look::Primary submit=true busy=task.busy/> };
     form(task, send, fields.into_any(), button.into_any())
 }
 
@@ -123,7 +125,7 @@ mod tests {
     fn what_becomes_of_hosts_is_said_before() {
         let said = |names: &[&str]| warning(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         assert!(said(&[]).starts_with("No host"));
-        assert!(said(&["a"]).starts_with("1 host is trusted by it: a. Nothing is sent to it until"));
-        assert!(said(&["a", "b"]).starts_with("2 hosts are trusted by it: a, b. Nothing is sent to them until"));
+        assert!(said(&["a"]).starts_with("1 host is trusted through this CA: a. The console sends nothing to this host until"));
+        assert!(said(&["a", "b"]).starts_with("2 hosts are trusted through this CA: a, b. The console sends nothing to these hosts until"));
     }
 }

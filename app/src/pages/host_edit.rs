@@ -22,7 +22,7 @@ use quorate_domain::{
 
 /// Ways to root, as (value, words).
 pub(crate) fn elevation_options() -> Vec<(String, String)> {
-    [("root", "The login is root"), ("sudo", "sudo without a password"), ("sudo_password", "sudo with a password")]
+    [("root", "Log in as root"), ("sudo", "sudo without a password"), ("sudo_password", "sudo with a password")]
         .map(|(value, words)| (value.to_owned(), words.to_owned()))
         .into()
 }
@@ -43,15 +43,15 @@ pub(crate) fn elevation_of(word: &str) -> Option<Elevation> {
 
 /// Ways to a host, as (value, words): directly, or through one of `hosts`.
 pub(crate) fn way_options(hosts: Vec<(HostId, String)>) -> Vec<(String, String)> {
-    let direct = (String::new(), "Directly from the console".to_owned());
+    let direct = (String::new(), "Direct".to_owned());
     std::iter::once(direct)
-        .chain(hosts.into_iter().map(|(id, name)| (id.to_string(), format!("Through {name}"))))
+        .chain(hosts.into_iter().map(|(id, name)| (id.to_string(), format!("Via {name}"))))
         .collect()
 }
 
 /// What a login is entered with, as (value, words): the console's own key, or one of `keys`.
 pub(crate) fn key_options(keys: Vec<(SshKeyId, String)>) -> Vec<(String, String)> {
-    let own = (String::new(), "The console's own key".to_owned());
+    let own = (String::new(), "Console SSH key".to_owned());
     std::iter::once(own).chain(keys.into_iter().map(|(id, name)| (id.to_string(), name))).collect()
 }
 
@@ -100,17 +100,17 @@ fn edit_form(open: RwSignal<bool>, host: Memo<HostSummary>, choices: Memo<Choice
     let asks = memo(move || elevation.with(|e| e == "sudo_password"));
     let fields = view! {
         <Field label="Name" name="host_name" value=name error=task.field("name")/>
-        <Field label="SSH target" name="target" mono=true value=target error=task.field("target") hint="user@host:port; another address means its key is asked about again."/>
-        <Select label="Reached" name="jump" value=jump options=ways error=task.field("jump") hint="A host that the console cannot dial is reached through one that it can; each shows its own key."/>
-        <Select label="Logs in with" name="key" value=key options=keys error=task.field("key") hint="Others are kept in Settings, SSH keys."/>
+        <Field label="SSH target" name="target" mono=true value=target error=task.field("target") hint="user@host:port. If you change the address, you must verify the host key again."/>
+        <Select label="Connection" name="jump" value=jump options=ways error=task.field("jump") hint="Use a jump host if the console cannot reach this host directly. Both host keys are verified."/>
+        <Select label="SSH key" name="key" value=key options=keys error=task.field("key") hint="Manage keys in Settings, under SSH keys."/>
         <Select label="Root access" name="elevation" value=elevation options=elevation_options()/>
         {move || asks.get().then(|| view! {
-            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="Kept sealed. Empty keeps the one there is."/>
+            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="Stored encrypted. Leave empty to keep the current password."/>
         })}
     };
     let buttons = view! {
         <Button label="Save" look=Look::Primary submit=true busy=task.busy/>
-        <Button label="Not now" on_press=Callback::new(move |()| open.set(false))/>
+        <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
     };
     form(task, save, fields.into_any(), buttons.into_any())
 }

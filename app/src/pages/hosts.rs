@@ -79,7 +79,7 @@ fn hosts(page: HostsPage) -> AnyView {
             shown.with(|shown| shown.iter().map(|judged| &judged.host).filter(|host| trust::waits(host)).cloned().collect())
         }))}
         {move || if none.get() {
-            empty_state("No hosts yet", "Register the servers that will carry etcd; the console reaches them by SSH.", add_button().into_any())
+            empty_state("No hosts yet", "Add the servers that will run etcd. The console connects to them over SSH.", add_button().into_any())
         } else {
             view! {
                 {asked.bar(all, judged)}
@@ -94,7 +94,7 @@ fn hosts(page: HostsPage) -> AnyView {
 
 /// How many hosts are not in the list.
 fn left_words(left: usize) -> Option<String> {
-    (left > 0).then(|| format!("The filter leaves out {}.", format::plural(left, "host")))
+    (left > 0).then(|| format!("{} hidden by the filter.", format::plural(left, "host")))
 }
 
 /// The keys that wait for a person, some at a time.
@@ -102,7 +102,7 @@ fn trust_cards(all: RwSignal<Vec<HostSummary>>, waiting: Memo<Vec<HostSummary>>)
     let cards = move || waiting.with(|hosts| hosts.iter().take(CARDS_MAX).cloned().collect::<Vec<_>>());
     let more = memo(move || match waiting.with(Vec::len).saturating_sub(CARDS_MAX) {
         0 => None,
-        n => Some(format!("{} more wait; they follow as these are decided.", format::plural(n, "host"))),
+        n => Some(format!("Verification is pending for another {}, shown after you verify these.", format::plural(n, "host"))),
     });
     let some_wait = memo(move || waiting.with(|hosts| !hosts.is_empty()));
     let card = move |host: &HostSummary| {

@@ -127,11 +127,11 @@ fn keys(browser: Browser) -> AnyView {
     view! {
         {head::head(browser, search, many)}
         <div class="keys" class:keys-one=move || chosen.get() || watching.get()>
-            <section class="panel keys-list" aria-label="List of keys">
+            <section class="panel keys-list" aria-label="Key list">
                 <ProblemBox problem=browser.problem/>
                 {move || left()}
             </section>
-            <section class="panel keys-detail" class:keys-watched=move || watching.get() aria-label="Chosen key">
+            <section class="panel keys-detail" class:keys-watched=move || watching.get() aria-label="Selected key">
                 {move || none()}
                 <div hidden=move || chosen.get()>{move || watched()}</div>
                 {move || back()}
@@ -147,7 +147,7 @@ fn keys(browser: Browser) -> AnyView {
 
 fn nothing_chosen(many: Many) -> AnyView {
     view! {
-        <p class="muted">"Choose a key to see what is in it. Arrows walk the list, Enter opens."</p>
+        <p class="muted">"Select a key to view its value. Use the arrow keys to move and Enter to open."</p>
         {many.folder()}
     }
     .boxed()
@@ -157,7 +157,7 @@ fn tree_view(browser: Browser, many: Many) -> AnyView {
     let tree = browser.tree;
     let empty = move || {
         let nothing = tree.with(|tree| tree.len() == 0) && browser.problem.with(Option::is_none);
-        nothing.then(|| empty_state("No keys", "There are none that you may see.", ().into_any()))
+        nothing.then(|| empty_state("No keys", "There are no keys that you have permission to view.", ().into_any()))
     };
     let some = memo(move || tree.with(|tree| tree.len() > 0));
     let source = rows::Source {
@@ -219,8 +219,8 @@ fn leaving(browser: Browser) -> AnyView {
         None => {}
     });
     view! {
-        <Sure open=open title="Unsaved changes" yes="Discard the changes" no="Stay here" on_yes=go>
-            <p>"What you typed is not saved. It is lost when another key or page is shown."</p>
+        <Sure open=open title="Unsaved changes" yes="Discard changes" no="Keep editing" on_yes=go>
+            <p>"Your changes will be lost if you open another key or page."</p>
         </Sure>
     }
     .boxed()
@@ -265,8 +265,8 @@ fn done_bar(browser: Browser) -> AnyView {
 fn undone(browser: Browser, key: &Key, answer: &EditAnswer) {
     browser.changed(key);
     let words = match answer.outcome {
-        EditOutcome::Done => format!("{key} is as it was before. {}", answer.note),
-        EditOutcome::Lost => format!("{key} was changed by somebody else since: nothing was put back. {}", answer.note),
+        EditOutcome::Done => format!("Undid the change to {key}. {}", answer.note),
+        EditOutcome::Lost => format!("Cannot undo: {key} has been modified since. {}", answer.note),
     };
     let undo = answer.undo.clone();
     browser.done.set(Some(browser::Done { words: words.trim().to_owned(), undo, key: key.clone() }));

@@ -31,8 +31,8 @@ pub(crate) fn PlaceKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, done
             let (id, user, secret) = (id.clone(), user.clone(), secret.clone());
             async move {
                 toasts.say(match rpc::hosts::place_ssh_key(id, secret).await? {
-                    KeyPlaced::Added => format!("The key is in {user}'s authorized_keys now"),
-                    KeyPlaced::Present => format!("The key was in {user}'s authorized_keys already"),
+                    KeyPlaced::Added => format!("Key added to {user}'s authorized_keys"),
+                    KeyPlaced::Present => format!("The key is already in {user}'s authorized_keys"),
                 });
                 open.set(false);
                 done.try_run(());
@@ -44,20 +44,20 @@ pub(crate) fn PlaceKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, done
         let fields = view! {
             <p>
                 "The console logs in once as "<code>{move || host.with(|h| h.user.clone())}</code>
-                " with the password and adds "{move || host.with(which)}" to that login's authorized_keys."
+                " with the password and adds "{move || host.with(which)}" to that user's authorized_keys."
             </p>
-            <Field label="Password of the login" name="login_password" kind="password" autocomplete="off" value=password error=task.field("password") hint="Used once, never kept."/>
+            <Field label="SSH password" name="login_password" kind="password" autocomplete="off" value=password error=task.field("password") hint="Used once and not stored."/>
         };
         let buttons = view! {
-            <Button label="Put it there" look=Look::Primary submit=true busy=task.busy/>
-            <Button label="Not now" on_press=Callback::new(move |()| open.set(false))/>
+            <Button label="Install key" look=Look::Primary submit=true busy=task.busy/>
+            <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
         };
         form(task, send, fields.into_any(), buttons.into_any())
     };
-    view! { <Dialog open=open title="Put the key there">{content()}</Dialog> }.boxed()
+    view! { <Dialog open=open title="Install SSH key">{content()}</Dialog> }.boxed()
 }
 
 /// The key that is put there, in words.
 fn which(host: &HostSummary) -> &'static str {
-    if host.key.is_none() { "its own public key" } else { "the public key that this host is entered with" }
+    if host.key.is_none() { "the console's public key" } else { "the public key selected for this host" }
 }

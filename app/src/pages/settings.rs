@@ -61,7 +61,7 @@ pub(crate) fn Account() -> AnyView {
             <div class="panel-head"><h2>"Your sessions"</h2></div>
             {load(sessions, move |all| sessions::own(all, again))}
         </section>
-        <p class="muted">"Scripts use "<a href=routes::TOKENS>"API tokens"</a>"; they need no code and die with your account."</p>
+        <p class="muted">"For scripts, use "<a href=routes::TOKENS>"API tokens"</a>". They do not require a two-factor code and stop working if your account is disabled or deleted."</p>
     }
     .boxed()
 }
@@ -87,7 +87,7 @@ fn own_password(changed: Callback<()>) -> AnyView {
                     return Ok(());
                 }
                 changed.try_run(());
-                toasts.say("Your password was changed; your other sessions ended");
+                toasts.say("Password changed. Your other sessions were logged out.");
                 Ok(())
             }
         });
@@ -104,12 +104,12 @@ fn own_password(changed: Callback<()>) -> AnyView {
         let button = view! { <Button label="Change password" look=Look::Primary submit=true busy=task.busy/> };
         form(task, save, fields.into_any(), button.into_any())
     } else {
-        view! { <p>"You log in by single sign-on; your password is the provider's."</p> }.boxed()
+        view! { <p>"You log in with single sign-on. Your identity provider manages your password."</p> }.boxed()
     };
     view! {
         <section class="panel panel-narrow" aria-label="Your password">
             <h2>"Your password"</h2>
-            <p class="muted">"You are "{session.name()}", "{session.role().map(|r| r.to_string())}"."</p>
+            <p class="muted">"Logged in as "{session.name()}", "{session.role().map(|r| r.to_string())}"."</p>
             {own}
         </section>
         <section class="panel panel-narrow" aria-label="This console">
@@ -125,12 +125,12 @@ fn served(serving: Serving) -> AnyView {
     let certificate = match serving.certificate {
         Some(certificate) => certificate_facts(certificate),
         None => view! {
-            <p class="muted">"It speaks plain HTTP: on this machine alone, or to a proxy that speaks TLS."</p>
+            <p class="muted">"The console serves plain HTTP, either on localhost only or behind a TLS proxy."</p>
         }
         .boxed(),
     };
     view! {
-        <p>"People reach it at "<code>{serving.url}</code>"."</p>
+        <p>"The console URL is "<code>{serving.url}</code>"."</p>
         {certificate}
     }
     .boxed()
@@ -139,23 +139,23 @@ fn served(serving: Serving) -> AnyView {
 fn certificate_facts(certificate: ServedCertificate) -> AnyView {
     let (clock, until) = (Clock::get(), certificate.not_after);
     let ended = memo(move || until <= clock.now());
-    let of = if certificate.self_signed { "It serves TLS with a certificate of its own" } else { "It serves TLS" };
+    let of = if certificate.self_signed { "The console serves TLS with a self-signed certificate" } else { "The console serves TLS with a certificate" };
     let names = certificate.names.join(", ");
     let end = move || {
         if ended.get() {
             view! { {badge(Tone::Bad, "The certificate has expired".to_owned())}" "{time::ago(until)} }.into_any()
         } else {
-            view! { "The certificate ends "{time::until(until)}"." }.into_any()
+            view! { "The certificate expires "{time::until(until)}"." }.into_any()
         }
     };
     let problem = (!certificate.problem.is_empty()).then(|| {
-        let text = format!("A newer certificate is not served: {}", certificate.problem);
+        let text = format!("Cannot load the new certificate: {}", certificate.problem);
         view! { <p>{badge(Tone::Bad, text)}</p> }.into_any()
     });
     view! {
-        <p>{of}", for "{names}". "{move || end()}</p>
+        <p>{of}" for "{names}". "{move || end()}</p>
         {problem}
-        <p>"Its SHA-256 fingerprint, to be compared with what the browser shows:"</p>
+        <p>"Compare this SHA-256 fingerprint with the one in your browser:"</p>
         <CopyBox text=certificate.fingerprint what="Fingerprint"/>
     }
     .boxed()

@@ -23,14 +23,15 @@ use quorate_domain::{
     oidc::{Oidc, OidcSettings, OidcTried, PasswordsFor, read_role_lines, role_lines},
 };
 
-const WHAT_IT_DOES: &str = "People log in at your OpenID Connect provider. Its groups decide their role, anew at each login; \
-    who is in no group that is named here stays out, unless everybody else has a role.";
+const WHAT_IT_DOES: &str = "Users log in through your OpenID Connect provider. Their groups determine their role at each login. Users \
+ without a mapped group are denied access unless you set a default role.";
 
-const OF_SECOND_FACTORS: &str = "A second factor is the provider's to ask for: what this console asks for goes with passwords. \
-    Who has set one up here gives a code of it as well. Before something destructive people log in at the provider again.";
+const OF_SECOND_FACTORS: &str = "The console's two-factor requirement applies only to password logins; enforce it at the provider for single \
+ sign-on. Users who enabled two-factor authentication here must still enter a code. Destructive actions \
+ require reauthentication at the provider.";
 
-const OF_LEAVING: &str = "Who loses the group loses their sessions at the next try to log in. Their API tokens stay until you \
-    disable the user.";
+const OF_LEAVING: &str = "If a user loses their group, their sessions end at their next login attempt. Their API tokens remain valid \
+ until you disable the user.";
 
 /// The page.
 #[component]
@@ -123,7 +124,7 @@ impl Form {
         self.task.run(move || async move {
             let settings = self.settings().map_err(AppError)?;
             rpc::oidc::set_single_sign_on(settings, self.secret()).await?;
-            self.toasts.say("Saved; it counts at each next login");
+            self.toasts.say("Saved. Applies from each user's next login.");
             again.try_run(());
             Ok(())
         });
@@ -146,17 +147,17 @@ impl Form {
         };
         let try_out = Callback::new(move |()| self.try_out());
         view! {
-            <p>"Enter this at the provider as where it sends people back to:"</p>
+            <p>"Register this redirect URI with the provider:"</p>
             <CopyBox text=oidc.redirect_uri what="Redirect URI"/>
             <form class="form" on:submit=submit>
-                <CheckBox label="People may log in with it" name="oidc_enabled" value=self.enabled/>
+                <CheckBox label="Enable single sign-on" name="oidc_enabled" value=self.enabled/>
                 {self.provider(oidc.has_secret)}
                 {self.people()}
                 <ProblemBox problem=self.task.general()/>
                 <div role="status">{move || self.tried.get().map(tried)}</div>
                 <div class="form-actions">
                     <Button label="Save" look=Look::Primary submit=true busy=self.task.busy/>
-                    <Button label="Try it" busy=self.task.busy on_press=try_out/>
+                    <Button label="Test connection" busy=self.task.busy on_press=try_out/>
                 </div>
             </form>
             <p class="muted">{OF_SECOND_FACTORS}</p>
@@ -168,37 +169,37 @@ impl Form {
     fn provider(self, has_secret: bool) -> AnyView {
         let at = |field| self.task.field(field);
         let hint = if has_secret {
-            "Leave it empty to keep the one that is sealed."
+            "Leave empty to keep the stored secret."
         } else {
-            "Sealed at once; never shown again. Empty for a client without one."
+            "Stored encrypted and never shown again. Leave empty for a public client."
         };
         let forget = has_secret.then(|| {
-            view! { <CheckBox label="Forget the secret that is kept" name="oidc_forget_secret" value=self.forget_secret/> }
+            view! { <CheckBox label="Delete the stored secret" name="oidc_forget_secret" value=self.forget_secret/> }
         });
         view! {
-            <Field label="Issuer" name="oidc_issuer" value=self.issuer mono=true placeholder="https://login.example.net" hint="Exactly as the provider names itself, to the last slash." error=at("issuer")/>
+            <Field label="Issuer" name="oidc_issuer" value=self.issuer mono=true placeholder="https://login.example.net" hint="Must match the provider's issuer exactly, including any trailing slash." error=at("issuer")/>
             <Field label="Client ID" name="oidc_client_id" value=self.client_id mono=true error=at("client_id")/>
             <Field label="Client secret" name="oidc_secret" kind="password" autocomplete="new-password" value=self.secret hint=hint error=at("client_secret")/>
             {forget}
-            <Field label="Scopes" name="oidc_scopes" value=self.scopes mono=true hint="Besides openid, separated by spaces." error=at("scopes")/>
+            <Field label="Scopes" name="oidc_scopes" value=self.scopes mono=true hint="Additional scopes, separated by spaces. openid is always requested." error=at("scopes")/>
         }
         .into_any()
     }
 
     fn people(self) -> AnyView {
         let at = |field| self.task.field(field);
-        let others = [("", "nobody: they stay out"), ("viewer", "viewer"), ("operator", "operator")];
-        let passwords = [("everyone", "whoever has one"), ("admins", "admins only")];
+        let others = [("", "none (deny access)"), ("viewer", "viewer"), ("operator", "operator")];
+        let passwords = [("everyone", "all users with a password"), ("admins", "admins only")];
         let options = |of: &[(&str, &str)]| {
             of.iter().map(|(value, words)| ((*value).to_owned(), (*words).to_owned())).collect::<Vec<_>>()
         };
         view! {
-            <Field label="Groups claim" name="oidc_groups_claim" value=self.groups_claim mono=true hint="In the ID token, or else in the user info; realm_access.roles is looked for within." error=at("groups_claim")/>
-            <TextArea label="Roles by group" name="oidc_roles" value=self.roles placeholder="etcd-admins = admin" hint="One line each: group = viewer, operator or admin. The strongest counts." error=at("roles")/>
-            <Select label="Everybody else is" name="oidc_default_role" value=self.default_role options=options(&others) error=at("default_role")/>
-            <Field label="User name claim" name="oidc_name_claim" value=self.name_claim mono=true hint="A new user takes its name from it. A name that is taken here lets nobody in." error=at("name_claim")/>
+            <Field label="Groups claim" name="oidc_groups_claim" value=self.groups_claim mono=true hint="Read from the ID token, or else from UserInfo. Use dots for nested claims: realm_access.roles." error=at("groups_claim")/>
+            <TextArea label="Roles by group" name="oidc_roles" value=self.roles placeholder="etcd-admins = admin" hint="One per line: group = viewer, operator or admin. The highest matching role applies." error=at("roles")/>
+            <Select label="Default role" name="oidc_default_role" value=self.default_role options=options(&others) error=at("default_role")/>
+            <Field label="User name claim" name="oidc_name_claim" value=self.name_claim mono=true hint="Used as the name of a new user. Login is denied if the name is already in use." error=at("name_claim")/>
             <Field label="Button text" name="oidc_label" value=self.label error=at("label")/>
-            <Select label="Who may log in with a password" name="oidc_passwords" value=self.passwords options=options(&passwords) hint="Admins with a password always can: the provider may be down one day."/>
+            <Select label="Allow password login for" name="oidc_passwords" value=self.passwords options=options(&passwords) hint="Admins can always log in with a password, in case the provider is unavailable."/>
         }
         .into_any()
     }
@@ -208,7 +209,7 @@ impl Form {
 fn tried(found: OidcTried) -> AnyView {
     let items = |lines: Vec<String>| lines.into_iter().map(|line| view! { <li>{line}</li> }.boxed()).collect_view();
     view! {
-        <p>"A login can begin: people are sent to "<code>{found.authorization_endpoint}</code>"."</p>
+        <p>"Test succeeded. Users will be redirected to "<code>{found.authorization_endpoint}</code>"."</p>
         <ul>{items(found.fine)}{items(found.notes)}</ul>
     }
     .boxed()

@@ -35,12 +35,13 @@ pub(crate) fn SshKeys() -> AnyView {
         {page_head("Settings", ().into_any())}
         {settings::tabs()}
         <section class="panel" aria-label="SSH key">
-            <h2>"The console's SSH key"</h2>
-            <p>"Run this on each host, as the login that the console will use:"</p>
+            <h2>"Console SSH key"</h2>
+            <p>"Run this command on each host as the SSH user that the console will use:"</p>
             {load(own, key_box)}
             {Session::get().may(Action::RunDangerous).then(|| view! {
-                <p class="muted">"If somebody may have it, or as often as your rules say: another key takes its place on every host."</p>
-                <div class="form-actions">{link_button(Look::Plain, routes::ROTATE_SSH_KEY, "Make a new key…")}</div>
+                <p class="muted">"Rotate the key if it may be compromised, or as your policy requires. A new key replaces it on \
+                 every host."</p>
+                <div class="form-actions">{link_button(Look::Plain, routes::ROTATE_SSH_KEY, "Rotate key…")}</div>
             })}
         </section>
         <section class="panel" aria-label="Other SSH keys">
@@ -52,8 +53,8 @@ pub(crate) fn SshKeys() -> AnyView {
                 <h2>"Import a key"</h2>
                 <ImportForm again=again/>
             </section>
-            <section class="panel panel-narrow" aria-label="Use an agent">
-                <h2>"Use an agent"</h2>
+            <section class="panel panel-narrow" aria-label="Add an SSH agent">
+                <h2>"Add an SSH agent"</h2>
                 <AgentForm again=again/>
             </section>
             {host_cas::sections()}
@@ -66,7 +67,8 @@ fn list(keys: Vec<SshKey>, again: Callback<()>) -> AnyView {
     let before = keys_before(&keys);
     let others: Vec<SshKey> = keys.into_iter().filter(|key| key.own_until.is_none()).collect();
     let others = if others.is_empty() {
-        let text = "None: every host is entered with the console's own key. A key that hosts know already can be imported, or left with an agent; a host's Edit chooses it.";
+        let text = "No other keys. All hosts use the console SSH key. Import a key or add an SSH agent, then edit a host \
+         to select it.";
         view! { <p class="muted">{text}</p> }.boxed()
     } else {
         others.into_iter().map(|key| card(key, again)).collect_view().into_any()
@@ -84,7 +86,7 @@ fn card(key: SshKey, again: Callback<()>) -> AnyView {
             let id = id.clone();
             async move {
                 rpc::hosts::delete_ssh_key(id).await?;
-                toasts.say("The key was forgotten; hosts were not touched");
+                toasts.say("Key removed from the console. No hosts were changed.");
                 open.set(false);
                 again.try_run(());
                 Ok(())
@@ -93,21 +95,21 @@ fn card(key: SshKey, again: Callback<()>) -> AnyView {
     });
     let what = key.socket.map_or_else(|| "Imported".to_owned(), |socket| format!("Agent at {socket}"));
     let used = match key.hosts.as_slice() {
-        [] => "no host is entered with it".to_owned(),
-        hosts => format!("enters {}", hosts.join(", ")),
+        [] => "not used by any host".to_owned(),
+        hosts => format!("used by {}", hosts.join(", ")),
     };
     let none = key.keys.is_empty() && key.problem.is_empty();
-    let label = format!("Forget {}…", key.name);
+    let label = format!("Remove {}…", key.name);
     view! {
         <h3>{key.name.clone()}</h3>
         <p class="muted">{what}" · "{used}</p>
         {(!key.problem.is_empty()).then(|| view! { <p class="note tone-bad">{key.problem}</p> })}
-        {none.then(|| view! { <p class="note tone-risk">"The agent offers no key now; add one to it with ssh-add."</p> })}
+        {none.then(|| view! { <p class="note tone-risk">"The agent has no keys. Add one with ssh-add."</p> })}
         {key.keys.into_iter().map(half).collect_view()}
         {may.then(|| view! {
             <div class="form-actions"><Button label=label look=Look::Bare on_press=Callback::new(move |()| open.set(true))/></div>
-            <Sure open=open title=format!("Forget {}?", key.name) yes="Forget" task=task on_yes=forget>
-                <p>"What is sealed of it goes. The hosts' authorized_keys stay as they are."</p>
+            <Sure open=open title=format!("Remove {} from the console?", key.name) yes="Remove" task=task on_yes=forget>
+                <p>"Any stored private key is deleted. The authorized_keys files on the hosts are not changed."</p>
             </Sure>
         })}
     }
@@ -134,15 +136,15 @@ fn ImportForm(again: Callback<()>) -> AnyView {
             for field in [name, private, passphrase] {
                 field.set(String::new());
             }
-            toasts.say("The key is kept sealed; a host's Edit chooses it");
+            toasts.say("Key imported and stored encrypted. Edit a host to select it.");
             again.try_run(());
             Ok(())
         });
     });
     let fields = view! {
         <Field label="Name" name="key_name" value=name error=task.field("name")/>
-        <TextArea label="Private key" name="private_key" value=private error=task.field("private_key") rows=5 hint="The whole file, OpenSSH or PEM, Ed25519 or ECDSA. Kept sealed, never shown again."/>
-        <Field label="Passphrase" name="passphrase" kind="password" autocomplete="off" value=passphrase error=task.field("passphrase") hint="If one protects it; used once, never kept."/>
+        <TextArea label="Private key" name="private_key" value=private error=task.field("private_key") rows=5 hint="An Ed25519 or ECDSA key file in OpenSSH or PEM format. Stored encrypted and never shown again."/>
+        <Field label="Passphrase" name="passphrase" kind="password" autocomplete="off" value=passphrase error=task.field("passphrase") hint="Only for a passphrase-protected key. Used once and not stored."/>
     };
     let button = view! { <Button label="Import" look=Look::Primary submit=true busy=task.busy/> };
     form(task, send, fields.into_any(), button.into_any())
@@ -157,15 +159,15 @@ fn AgentForm(again: Callback<()>) -> AnyView {
             rpc::hosts::add_ssh_agent(name.get_untracked(), socket.get_untracked()).await?;
             name.set(String::new());
             socket.set(String::new());
-            toasts.say("The agent answers; a host's Edit chooses it");
+            toasts.say("SSH agent added. Edit a host to select it.");
             again.try_run(());
             Ok(())
         });
     });
     let fields = view! {
         <Field label="Name" name="agent_name" value=name error=task.field("name")/>
-        <Field label="Socket" name="socket" mono=true value=socket error=task.field("socket") placeholder="/run/ssh-agent.socket" hint="On the console's machine, and open to its user."/>
+        <Field label="Socket" name="socket" mono=true value=socket error=task.field("socket") placeholder="/run/ssh-agent.socket" hint="Path on the console host. The console's system user must have access to it."/>
     };
-    let button = view! { <Button label="Use it" look=Look::Primary submit=true busy=task.busy/> };
+    let button = view! { <Button label="Add agent" look=Look::Primary submit=true busy=task.busy/> };
     form(task, send, fields.into_any(), button.into_any())
 }

@@ -31,9 +31,9 @@ const OWN: [Column; 7] = [
     Column::text("Name"),
     Column::text("Role"),
     Column::text("Clusters"),
-    Column::text("Ends"),
+    Column::text("Expires"),
     Column::text("Last used"),
-    Column::text("Made"),
+    Column::text("Created"),
     Column::actions(),
 ];
 const EVERYBODYS: [Column; 8] = [
@@ -41,9 +41,9 @@ const EVERYBODYS: [Column; 8] = [
     Column::text("Owner"),
     Column::text("Role"),
     Column::text("Clusters"),
-    Column::text("Ends"),
+    Column::text("Expires"),
     Column::text("Last used"),
-    Column::text("Made"),
+    Column::text("Created"),
     Column::actions(),
 ];
 
@@ -119,8 +119,8 @@ fn list(page: TokensPage, again: Callback<()>) -> AnyView {
     let TokensPage { tokens, clusters, .. } = page;
     if tokens.is_empty() {
         return empty_state(
-            "No tokens",
-            "Scripts use a token with the API; it dies with its owner's account.",
+            "No API tokens",
+            "Scripts use tokens to access the API. A token stops working if its owner is disabled or deleted.",
             ().into_any(),
         );
     }
@@ -143,7 +143,7 @@ fn list(page: TokensPage, again: Callback<()>) -> AnyView {
             let id = id.clone();
             async move {
                 rpc::tokens::revoke_token(id).await?;
-                toasts.say("The token is dead");
+                toasts.say("Token revoked");
                 let _ = open.try_set(false);
                 again.try_run(());
                 Ok(())
@@ -152,14 +152,14 @@ fn list(page: TokensPage, again: Callback<()>) -> AnyView {
     });
     let used = move || {
         chosen.with(|token| match token.as_ref().and_then(|token| token.last_used) {
-            Some(at) => format!("It was last used {}.", format::ago(now.since(at))),
-            None => "It was never used.".to_owned(),
+            Some(at) => format!("Last used {}.", format::ago(now.since(at))),
+            None => "Never used.".to_owned(),
         })
     };
     view! {
         <DataTable caption="API tokens" columns=columns rows=rows filter=true on_action=ask/>
         <Sure open=open title=title yes="Revoke" look=Look::Danger task=task on_yes=revoke>
-            <p>"Whatever uses it is refused from now on, streams that are open end, and it cannot be brought back."</p>
+            <p>"Requests with this token will be rejected and its open streams closed. This cannot be undone."</p>
             <p class="muted">{move || used()}</p>
         </Sure>
     }

@@ -33,7 +33,7 @@ const COLUMNS: [Column; 6] = [
     Column::text("Name"),
     Column::text("Role"),
     Column::text("State"),
-    Column::text("Second factor"),
+    Column::text("Two-factor"),
     Column::text("Last login"),
     Column::actions(),
 ];
@@ -60,24 +60,24 @@ fn row(user: &UserSummary) -> Row {
 /// What can be done with a user, a person or a program.
 fn actions() -> Cell {
     let action = |id, label| RowAction { id, label };
-    Cell::Actions(vec![action("change", "Change"), action("clusters", "Clusters…"), action("keys", "Keys…")])
+    Cell::Actions(vec![action("change", "Edit"), action("clusters", "Cluster roles…"), action("keys", "Key rules…")])
 }
 
 /// The role in the console, and in how many clusters it is another one.
 fn role_words(user: &UserSummary) -> String {
-    let by = if user.provider { " by single sign-on" } else { "" };
+    let by = if user.provider { " via single sign-on" } else { "" };
     match user.clusters.len() {
         0 => format!("{}{by}", user.role),
-        n => format!("{}{by}, other in {}", user.role, format::plural(n, "cluster")),
+        n => format!("{}{by}, overridden in {}", user.role, format::plural(n, "cluster")),
     }
 }
 
 /// Roles as options.
 pub(crate) fn role_options(most: Role) -> Vec<(String, String)> {
     let words = |role| match role {
-        Role::Viewer => "viewer: sees status",
-        Role::Operator => "operator: guarded changes",
-        Role::Admin => "admin: everything",
+        Role::Viewer => "viewer: view status",
+        Role::Operator => "operator: routine changes",
+        Role::Admin => "admin: full access",
     };
     Role::ALL.into_iter().filter(|r| *r <= most).map(|r| (r.to_string(), words(r).to_owned())).collect()
 }
@@ -100,8 +100,8 @@ pub(crate) fn Users() -> AnyView {
         {settings::tabs()}
         {load(data, move |page: rpc::users::UsersPage| view! {
             {list(page.users, again, shown)}
-            <section class="panel" aria-label="Who is logged in">
-                <div class="panel-head"><h2>"Who is logged in"</h2></div>
+            <section class="panel" aria-label="Active sessions">
+                <div class="panel-head"><h2>"Active sessions"</h2></div>
                 {settings::sessions::everybodys(page.sessions, again)}
             </section>
             {policy::panel(page.policy)}
@@ -136,7 +136,7 @@ fn list(users: Vec<UserSummary>, again: Callback<()>, shown: RwSignal<Option<Sho
         }
     });
     let title =
-        Signal::derive(move || chosen.with(|u| u.as_ref().map_or(String::new(), |u| format!("Change {}", u.name))));
+        Signal::derive(move || chosen.with(|u| u.as_ref().map_or(String::new(), |u| format!("Edit {}", u.name))));
     view! {
         <DataTable caption="Users" columns=&COLUMNS rows=rows filter=true on_action=on_action/>
         {service::section(&programs, on_action, again)}
@@ -183,13 +183,13 @@ fn CodeDialog(shown: RwSignal<Option<Shown>>) -> AnyView {
         shown.get().map(|code| {
             view! {
                 <CopyBox text=code.link what="Link"/>
-                <p class="muted">"It works once, until "{code.until.to_utc_text()}"."</p>
+                <p class="muted">"The link can be used once and expires at "{code.until.to_utc_text()}"."</p>
             }
         })
     };
     view! {
         <Dialog open=open title="One-time link">
-            <p>"Give this to the user; it is not shown again."</p>
+            <p>"Send this link to the user. It will not be shown again."</p>
             {move || body()}
             <div class="form-actions">
                 <Button label="Done" look=Look::Primary on_press=Callback::new(move |()| {

@@ -65,10 +65,10 @@ fn proposed(from: &ClusterId, targets: &[(ClusterId, String)], asked: &str) -> S
 /// third way here.
 fn mode_options() -> Vec<(String, String)> {
     vec![
-        option(ImportMode::Skip.as_str(), "Skip: what is there stays as it is"),
+        option(ImportMode::Skip.as_str(), "Skip: keep the existing value"),
         option(
             ImportMode::Overwrite.as_str(),
-            "Overwrite: what is there is replaced, and kept so that it can come back",
+            "Overwrite: replace the value and save the old one for recovery",
         ),
     ]
 }
@@ -113,7 +113,7 @@ fn copy(
         }
         Ok(_) => Err(wrong),
         Err(_) => {
-            wrong.push(FieldError { field: "cluster".into(), message: "Choose where they are copied to".into() });
+            wrong.push(FieldError { field: "cluster".into(), message: "Select a destination cluster".into() });
             Err(wrong)
         }
     }
@@ -128,7 +128,7 @@ fn form_view(
     let (id, t) = (from.id.clone(), form.task);
     let this = |of: &ClusterId, name: &str| if *of == from.id { format!("{name} (this cluster)") } else { name.into() };
     let clusters = targets.iter().map(|(of, name)| option(of.as_str(), &this(of, name))).collect::<Vec<_>>();
-    let all = format!("Every key of {} is copied.", from.name);
+    let all = format!("All keys in {} will be copied.", from.name);
     view! {
         <form
             class="form wizard"
@@ -137,18 +137,18 @@ fn form_view(
                 ask(t, form.request(id.clone()), plan);
             }
         >
-            <section class="panel" aria-label="From">
-                <h2>{format!("From {}", from.name)}</h2>
-                <p class="muted">"They are taken at one revision: what is written meanwhile is not among them."</p>
-                <Field label="Keys that start with" name="prefix" mono=true value=form.prefix error=t.field("prefix") hint=KEY_HINT/>
+            <section class="panel" aria-label="Source">
+                <h2>{format!("Source: {}", from.name)}</h2>
+                <p class="muted">"Keys are read at a single revision. Later writes are not copied."</p>
+                <Field label="Source prefix" name="prefix" mono=true value=form.prefix error=t.field("prefix") hint=KEY_HINT/>
                 {everything(form.prefix, all)}
             </section>
-            <section class="panel" aria-label="To">
-                <h2>"To"</h2>
-                <Select label="Cluster" name="cluster" value=form.to options=clusters error=t.field("cluster") hint="Clusters whose keys you may write."/>
-                <Field label="The copies start with" name="to_prefix" mono=true value=form.to_prefix error=t.field("to_prefix") hint="Stands in the place of what they start with now; empty: nothing does."/>
-                <Select label="Keys that are there already" name="mode" value=form.mode options=mode_options() error=t.field("mode")/>
-                <p class="muted">"Copies that are new have no lease."</p>
+            <section class="panel" aria-label="Destination">
+                <h2>"Destination"</h2>
+                <Select label="Cluster" name="cluster" value=form.to options=clusters error=t.field("cluster") hint="Clusters where you have permission to write keys."/>
+                <Field label="Destination prefix" name="to_prefix" mono=true value=form.to_prefix error=t.field("to_prefix") hint="Replaces the source prefix. Leave empty to strip the prefix."/>
+                <Select label="Existing keys" name="mode" value=form.mode options=mode_options() error=t.field("mode")/>
+                <p class="muted">"New keys are created without a lease."</p>
             </section>
             {form_end(t)}
         </form>

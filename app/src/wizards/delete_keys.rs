@@ -25,7 +25,7 @@ use quorate_domain::{
 pub(crate) fn DeleteKeys() -> AnyView {
     let (plan, prefix) = (plan_of_path(), asked_prefix());
     view! {
-        {page_head("Delete a folder of keys", ().into_any())}
+        {page_head("Delete keys by prefix", ().into_any())}
         {load(cluster_of_path(), move |cluster| {
             let task = Task::new();
             stages(plan, "Delete", move || form_view(&cluster, prefix, task, plan))
@@ -41,7 +41,7 @@ fn delete(cluster: ClusterId, prefix: &str) -> Result<PlanRequest, Vec<FieldErro
 
 fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let id = cluster.id.clone();
-    let all = format!("Every key of {} is deleted. The plan asks you to type the cluster's name.", cluster.name);
+    let all = format!("All keys in {} will be deleted. You must type the cluster name to confirm.", cluster.name);
     view! {
         <form
             class="form wizard"
@@ -51,11 +51,13 @@ fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: 
             }
         >
             <section class="panel" aria-label="Keys">
-                <h2>{format!("Keys of {}", cluster.name)}</h2>
+                <h2>{format!("Keys in {}", cluster.name)}</h2>
                 <p class="muted">
-                    "All keys that start so go: /app/ means what lies in that folder, /app also means /apple. They are kept in a sealed file first, and what somebody writes after you looked at the plan stays."
+                    "All keys with this prefix will be deleted. /app/ matches only that folder; /app also \
+                     matches /apple. The keys are first saved to an encrypted file. Keys written after you \
+                     review the plan are not deleted."
                 </p>
-                <Field label="Keys that start with" name="prefix" mono=true value=prefix error=task.field("prefix") hint=KEY_HINT/>
+                <Field label="Prefix" name="prefix" mono=true value=prefix error=task.field("prefix") hint=KEY_HINT/>
                 {everything(prefix, all)}
             </section>
             {form_end(task)}

@@ -84,7 +84,7 @@ impl Importing {
             local: RwSignal::new(false),
         };
         if asked.is_some() && importing.chosen.with_untracked(Option::is_none) {
-            let problem = Problem::new(ProblemKind::NotFound, "This file is not kept any more; choose another one");
+            let problem = Problem::new(ProblemKind::NotFound, "This file is no longer available. Choose another file");
             importing.uploading.problem.set(Some(problem));
         }
         Effect::new(move |_| {
@@ -115,7 +115,7 @@ impl Importing {
         let planning = Task::new();
         let wrong = planning.field("file");
         let chosen = memo(move || self.chosen.with(Option::is_some));
-        let heading = format!("A file for {}", view.name);
+        let heading = format!("File to import into {}", view.name);
         let submit = move |event: ev::SubmitEvent| {
             event.prevent_default();
             let Some((file, mode)) = self.wanted() else { return };
@@ -134,9 +134,9 @@ impl Importing {
         let rest = move || {
             chosen.get().then(|| {
                 view! {
-                    <section class="panel" aria-label="Keys that are there">
-                        <h2>"Keys that are there"</h2>
-                        <Select label="A key that is there with another value" name="mode" value=self.mode options=mode_options()/>
+                    <section class="panel" aria-label="Existing keys">
+                        <h2>"Existing keys"</h2>
+                        <Select label="If a key exists with a different value" name="mode" value=self.mode options=mode_options()/>
                     </section>
                     {self.preview.view(self)}
                     <p class="field-error" aria-live="polite">{move || wrong.get()}</p>
@@ -167,7 +167,7 @@ impl Importing {
         });
         view! {
             <p><bdi><strong>{file.name.clone()}</strong></bdi></p>
-            <p class="muted">{size_words(file)}" · kept until "{file.until.to_utc_text()}</p>
+            <p class="muted">{size_words(file)}" · expires "{file.until.to_utc_text()}</p>
             {file.parsed.as_ref().map(options::report)}
             <div class="form-actions"><Button label="Choose another file" on_press=other/></div>
         }
@@ -177,12 +177,12 @@ impl Importing {
     fn file_choice(self) -> AnyView {
         let error = self.uploading.field("file");
         let taken = Callback::new(move |()| self.take());
-        let stays = move || error.get().map(|_| "Nothing was imported, and nothing of the file was kept.");
+        let stays = move || error.get().map(|_| "Nothing was imported, and the file was not saved.");
         view! {
             <p class="muted">
                 "JSON, YAML, CSV, TSV, .env, Java properties, etcdctl output or a Consul export, optionally compressed with gzip. Up to 512 MiB. Keys keep the names in the file. Nothing is written until you start the import."
             </p>
-            {self.upload.view(taken, "the console reads it to its end")}
+            {self.upload.view(taken, "validating the file")}
             <p class="field-error" role="alert">{move || error.get()}</p>
             <p class="muted">{move || stays()}</p>
             <ProblemBox problem=self.uploading.general()/>
@@ -222,7 +222,7 @@ impl Importing {
 
     fn kept(self) -> AnyView {
         view! {
-            <h3>"Or one that is kept"</h3>
+            <h3>"Saved files"</h3>
             <ul class="kept-files">
                 {keyed(
                     move || self.files.get(),
@@ -248,7 +248,7 @@ impl Importing {
                     <p><bdi>{file.name.clone()}</bdi></p>
                     <p class="muted">{size_words(file)}", "{format::words(&file.why)}" "{time::ago(file.at)}</p>
                 </div>
-                <Button label="Use it" look=Look::Bare on_press=take/>
+                <Button label="Select" look=Look::Bare on_press=take/>
             </li>
         }
         .boxed()
@@ -262,10 +262,11 @@ fn mode_named(name: &str) -> ImportMode {
 /// What becomes of a key that is there, in a sentence each.
 fn mode_options() -> Vec<(String, String)> {
     let words = |mode| match mode {
-        ImportMode::Skip => "Skip: it stays as it is",
-        ImportMode::Overwrite => "Overwrite: it is replaced, and kept so that it can come back",
+        ImportMode::Skip => "Skip: keep the existing value",
+        ImportMode::Overwrite => "Overwrite: replace the value and save the old one for recovery",
         ImportMode::OnlyIfUnchanged => {
-            "Only if unchanged: it is replaced if it is still at the revision that the file tells, and stays deleted if it was"
+            "Only if unchanged: replace the value if the key is still at the revision in the file; do not \
+             recreate deleted keys"
         }
     };
     ImportMode::ALL.map(|mode| option(mode.as_str(), words(mode))).to_vec()

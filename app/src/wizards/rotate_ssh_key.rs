@@ -11,10 +11,10 @@ use quorate_domain::{operation::OperationKind, ssh_key::RotateSshKeyParams};
 pub(crate) fn RotateSshKey() -> AnyView {
     let finish = !asked("finish").is_empty();
     let (heading, label) =
-        if finish { ("Finish the rotation of the SSH key", "Finish") } else { ("Make a new SSH key", "Rotate") };
+        if finish { ("Finish SSH key rotation", "Finish") } else { ("Rotate SSH key", "Rotate") };
     let (task, plan) = (Task::new(), RwSignal::new(None));
     Effect::new(move |_| ask(task, request(OperationKind::RotateSshKey, &RotateSshKeyParams { finish }), plan));
     let navigator = Navigator::get();
     let back = Callback::new(move |()| navigator.go(routes::SSH_KEY));
-    at_once((heading, label), (task, plan), "Trying to enter every host…", back)
+    at_once((heading, label), (task, plan), "Testing SSH access to all hosts…", back)
 }

@@ -131,7 +131,8 @@ fn page(detail: ApprovalDetail) -> AnyView {
         {decide(held)}
         {match plan {
             Some(plan) => view! { <section class="review" aria-label="Plan">{review_body(&plan)}</section> }.boxed(),
-            None => view! { <p>"Once it is approved, one person alone starts what can destroy in this cluster, and requests that wait are void."</p> }.boxed(),
+            None => view! { <p>"If approved, a single user can start destructive operations on this cluster, and pending requests \
+             become void."</p> }.boxed(),
         }}
     }
     .boxed()
@@ -141,8 +142,8 @@ fn facts(request: &ApprovalRequest) -> Vec<(&'static str, Cell)> {
     let link = |href: String, text: &str| Cell::Link { href, text: text.to_owned() };
     let mut facts = vec![
         ("Cluster", link(routes::cluster(&request.cluster), &request.cluster_name)),
-        ("Asked by", Cell::Text(request.requested_by.clone())),
-        ("Asked", Cell::Ago(request.requested_at)),
+        ("Requested by", Cell::Text(request.requested_by.clone())),
+        ("Requested", Cell::Ago(request.requested_at)),
         ("Reason", Cell::Text(request.reason.clone())),
     ];
     if request.state == ApprovalState::Open {
@@ -153,10 +154,10 @@ fn facts(request: &ApprovalRequest) -> Vec<(&'static str, Cell)> {
         facts.push(("Decided", Cell::Ago(at)));
     }
     if !request.decision.is_empty() {
-        facts.push(("Their reason", Cell::Text(request.decision.clone())));
+        facts.push(("Decision reason", Cell::Text(request.decision.clone())));
     }
     if let Some(operation) = &request.operation {
-        facts.push(("Operation", link(routes::operation(operation), "To the operation")));
+        facts.push(("Operation", link(routes::operation(operation), "View operation")));
     }
     facts
 }
@@ -166,14 +167,15 @@ fn freshness(held: Held) -> AnyView {
     let note = move || {
         let open = held.request.with(|request| request.state == ApprovalState::Open);
         match held.fresh.get() {
-            Fresh::Asking if open => Some(view! { <p class="muted">"Looking whether the plan is still the same…"</p> }.boxed()),
-            Fresh::Same if open => Some(view! { <p class="muted">"The plan is still the same as when this was asked for."</p> }.boxed()),
+            Fresh::Asking if open => Some(view! { <p class="muted">"Checking whether the plan has changed…"</p> }.boxed()),
+            Fresh::Same if open => Some(view! { <p class="muted">"The plan has not changed since the request was submitted."</p> }.boxed()),
             Fresh::Moved if open => Some(view! {
                 <div class="note tone-risk">
                     {Icon::Risk.view()}
                     <div>
-                        <p class="note-title">"The facts moved since this was asked for"</p>
-                        <p>"A plan that is made now is another one, so this cannot be approved. Whoever asked plans anew and starts that, which makes another request."</p>
+                        <p class="note-title">"The plan has changed since the request was submitted"</p>
+                        <p>"This request cannot be approved. The requester must review the new plan and submit a \
+                         new request."</p>
                     </div>
                 </div>
             }.boxed()),
@@ -190,7 +192,7 @@ fn decide(held: Held) -> AnyView {
     let withdraw = Callback::new(move |()| {
         task.run(move || async move {
             rpc::approvals::withdraw(held.id.get_value()).await?;
-            toasts.say("The request was withdrawn");
+            toasts.say("Request withdrawn");
             let _ = withdrawing.try_set(false);
             held.read();
             Ok(())
@@ -209,10 +211,10 @@ fn decide(held: Held) -> AnyView {
         <div class="form-actions run-choices" role="group" aria-label="Decision">
             {move || held.decisions.get().into_iter().map(button).collect_view()}
         </div>
-        <Dialog open=approving title="Approve this?">{reason_form(held, approving, true)}</Dialog>
-        <Dialog open=rejecting title="Reject this?">{reason_form(held, rejecting, false)}</Dialog>
+        <Dialog open=approving title="Approve this request?">{reason_form(held, approving, true)}</Dialog>
+        <Dialog open=rejecting title="Reject this request?">{reason_form(held, rejecting, false)}</Dialog>
         <Sure open=withdrawing title="Withdraw the request?" yes="Withdraw" look=Look::Plain task=task on_yes=withdraw>
-            <p>"Nothing is started. You can plan and ask again."</p>
+            <p>"The operation will not start. You can submit a new request later."</p>
         </Sure>
     }
     .boxed()
@@ -233,11 +235,11 @@ fn reason_form(held: Held, open: RwSignal<bool>, approve: bool) -> AnyView {
                 if answer.moved {
                     let _ = held.fresh.try_set(Fresh::Moved);
                 } else {
-                    toasts.say("The two-person rule is off");
+                    toasts.say("Two-person rule disabled");
                 }
             } else {
                 rpc::approvals::reject(id, reason).await?;
-                toasts.say("The request was rejected");
+                toasts.say("Request rejected");
             }
             let _ = open.try_set(false);
             held.read();
@@ -246,20 +248,20 @@ fn reason_form(held: Held, open: RwSignal<bool>, approve: bool) -> AnyView {
     });
     let (said, yes, look) = if approve {
         (
-            "It starts at once, if a plan that is made now is still the one below. You are noted as who approved it.",
+            "The operation starts immediately if the plan has not changed. You are recorded as the approver.",
             "Approve",
             Look::Primary,
         )
     } else {
-        ("Nothing is started.", "Reject", Look::Plain)
+        ("The operation will not start.", "Reject", Look::Plain)
     };
     let fields = view! {
         <p>{said}</p>
-        <Field label="Reason" name="decision_reason" value=reason error=task.field("reason") hint="Stays in the audit trail"/>
+        <Field label="Reason" name="decision_reason" value=reason error=task.field("reason") hint="Recorded in the audit log"/>
     };
     let buttons = view! {
         <Button label=yes look=look submit=true busy=task.busy/>
-        <Button label="Not now" on_press=Callback::new(move |()| open.set(false))/>
+        <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
     };
     form(task, submit, fields.into_any(), buttons.into_any())
 }

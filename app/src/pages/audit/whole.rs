@@ -32,15 +32,16 @@ pub(super) fn panel(head: &str) -> AnyView {
     let said = move || verdict.get().map(|found| words(&found));
     let kept = (!head.is_empty()).then(|| {
         view! {
-            <p>"This is the newest row. Kept elsewhere, it shows later that nothing before it was changed or cut off:"</p>
-            <CopyBox text=head.to_owned() what="Head of the audit trail"/>
+            <p>"Store the current head outside the console. Use it later to verify that no earlier event was \
+             changed or removed:"</p>
+            <CopyBox text=head.to_owned() what="Audit log head"/>
         }
         .into_any()
     });
     view! {
-        <section class="panel" aria-label="Is the trail whole?">
-            <h2>"Is the trail whole?"</h2>
-            <p class="muted">"Each row carries a hash over the row before it. Rows are kept for ever."</p>
+        <section class="panel" aria-label="Audit log integrity">
+            <h2>"Audit log integrity"</h2>
+            <p class="muted">"Each event includes the hash of the previous event. Events are kept permanently."</p>
             {kept}
             <form
                 class="form audit-verify"
@@ -49,7 +50,7 @@ pub(super) fn panel(head: &str) -> AnyView {
                     verify();
                 }
             >
-                <Field label="A head that you kept (optional)" name="anchor" value=anchor mono=true error=task.field("anchor") placeholder="v1:…"/>
+                <Field label="Saved head (optional)" name="anchor" value=anchor mono=true error=task.field("anchor") placeholder="v1:…"/>
                 <div class="form-actions"><Button label="Verify" submit=true busy=task.busy/></div>
             </form>
             <ProblemBox problem=task.general()/>
@@ -64,7 +65,7 @@ fn words(found: &AuditVerdict) -> AnyView {
     let tone = if found.is_whole() { Tone::Ok } else { Tone::Bad };
     let there = found.first.map(|first| {
         let before = Asked { before: Some(first.saturating_add(1)), ..Asked::default() };
-        link_button(Look::Bare, before.page(), "Show the rows there")
+        link_button(Look::Bare, before.page(), "Show affected events")
     });
     view! { {badge(tone, format!("{}.", found.text))}{there} }.into_any()
 }

@@ -35,7 +35,7 @@ pub(crate) fn Code() -> AnyView {
             }
         });
     };
-    card("Second factor", rpc::account::FinishLogin::PATH, submit, view! {
+    card("Two-factor authentication", rpc::account::FinishLogin::PATH, submit, view! {
         <Field label="Code" name="code" autocomplete="one-time-code" mono=true value=code error=task.field("code") hint=CODE_HINT/>
         <input type="hidden" name="next" value=move || next.get()/>
         <ProblemBox problem=task.general()/>
@@ -70,11 +70,11 @@ pub(crate) fn Enrol() -> AnyView {
     });
     let done = Callback::new(move |()| leave_to(&next.get_untracked()));
     plain_card(
-        "Set up a second factor",
+        "Set up two-factor authentication",
         view! {
-            <noscript><p>"This step needs JavaScript."</p></noscript>
+            <noscript><p>"This step requires JavaScript."</p></noscript>
             {move || made.get().map(|made| view! {
-                <p>"This console asks you for a code beside your password."</p>
+                <p>"This console requires two-factor authentication."</p>
                 {enrol_form(made, code, confirming, confirm)}
             })}
             {move || codes.get().map(|codes| recovery_codes(codes, done))}
@@ -86,5 +86,5 @@ pub(crate) fn Enrol() -> AnyView {
 }
 
 fn begin_again() -> AnyView {
-    view! { <p class="muted"><a href=routes::LOGIN rel="external">"Log in as somebody else"</a></p> }.boxed()
+    view! { <p class="muted"><a href=routes::LOGIN rel="external">"Log in as a different user"</a></p> }.boxed()
 }

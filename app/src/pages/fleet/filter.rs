@@ -55,7 +55,7 @@ fn content(wanted: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: 
         task.run(move || async move {
             let all = rpc::fleet::save_filter(name.get_untracked(), query.get_untracked()).await?;
             let _ = filters.try_set(all);
-            toasts.say("The filter was saved");
+            toasts.say("Filter saved");
             let _ = open.try_set(false);
             Ok(())
         });
@@ -68,7 +68,7 @@ fn content(wanted: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: 
                 let _ = filters.try_set(left);
                 // Whoever did not mean it has it back with Save.
                 let _ = (name.try_set(filter.name), query.try_set(filter.query));
-                toasts.say("The filter was deleted; Save keeps it again");
+                toasts.say("Filter deleted. Select Save to restore it.");
                 Ok(())
             }
         });
@@ -96,7 +96,7 @@ fn content(wanted: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: 
                 value=query
                 mono=true
                 error=task.field("query")
-                hint="All words must be found; env=prod is a label, -word leaves out"
+                hint="All words must match. env=prod matches a label; -word excludes."
             />
             <ProblemBox problem=task.general()/>
             <div class="form-actions">

@@ -25,7 +25,7 @@ pub(super) const COLUMNS: [Column; 10] = [
     Column::plain("Last hour"),
     Column::text("Backup"),
     Column::text("Operation"),
-    Column::number("Seen"),
+    Column::number("Updated"),
 ];
 
 /// How loud a cluster's health is: a host that is not fenced is as bad as no quorum, because clients may read old data there.
@@ -144,7 +144,7 @@ mod tests {
         let Cell::Badge { tone, text } = health_cell(&view, None, NOW) else { panic!("a badge") };
         assert_eq!(
             (tone, text.as_str()),
-            (Tone::Quiet, "Silenced: At risk: 2 of 3 voters, the next loss stops writes")
+            (Tone::Quiet, "Silenced: At risk: 2 of 3 voters, one more failure stops writes")
         );
         let well = ClusterView { notes: view.notes.clone(), ..sample::view("demo", 3, 3) };
         assert!(matches!(health_cell(&well, None, NOW), Cell::Badge { tone: Tone::Ok, .. }));

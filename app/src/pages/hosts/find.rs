@@ -56,10 +56,15 @@ fn counted<'a>(hosts: impl Iterator<Item = &'a Judged>) -> Vec<(String, usize)> 
     all
 }
 
-/// A check as its link says it: `port_2379` → `port 2379 taken`.
+/// A check as its link says it: `port_2379` → `port 2379 in use`.
 fn trouble_words(name: &str) -> String {
-    let words = format::words(name);
-    if name.starts_with("port_") { format!("{words} taken") } else { words }
+    match name {
+        "no_way_in" => "SSH connection failed".to_owned(),
+        "key_waits" => "host key not trusted".to_owned(),
+        "key_changed" => "host key changed".to_owned(),
+        _ if name.starts_with("port_") => format!("{} in use", format::words(name)),
+        _ => format::words(name),
+    }
 }
 
 /// The keys of all labels, each once.
@@ -204,6 +209,7 @@ mod tests {
         let mut hosts = hosts();
         hosts[0].contact = hosts[1].contact.clone();
         assert_eq!(counted(judge(&hosts).iter()), [("no_way_in".to_owned(), 2)]);
-        assert_eq!([trouble_words("port_2379"), trouble_words("disk_latency")], ["port 2379 taken", "disk latency"]);
+        assert_eq!([trouble_words("port_2379"), trouble_words("disk_latency")], ["port 2379 in use", "disk latency"]);
+        assert_eq!(trouble_words("no_way_in"), "SSH connection failed");
     }
 }

@@ -28,8 +28,8 @@ use quorate_domain::{
 
 /// `34 of 100 hosts looked at, 2 in vain`.
 fn progress_words(sweep: HostSweep) -> String {
-    let failed = if sweep.failed == 0 { String::new() } else { format!(", {} in vain", sweep.failed) };
-    format!("{} of {} looked at{failed}", sweep.done, format::plural(sweep.of as usize, "host"))
+    let failed = if sweep.failed == 0 { String::new() } else { format!(", {} failed", sweep.failed) };
+    format!("{} of {} checked{failed}", sweep.done, format::plural(sweep.of as usize, "host"))
 }
 
 /// What is said once it has ended.
@@ -126,7 +126,7 @@ fn progress(sweep: RwSignal<HostSweep>, may: bool) -> AnyView {
     view! {
         <div class="sweep">
             <span>{move || text()}</span>
-            <progress aria-label="Hosts looked at" value={move || done()} max={move || of()}></progress>
+            <progress aria-label="Hosts checked" value={move || done()} max={move || of()}></progress>
             {may.then(|| view! { <Button label="Cancel" busy=task.busy on_press=cancel/> })}
             <ProblemBox problem=task.problem/>
         </div>
@@ -144,7 +144,7 @@ fn label_form(hosts: Vec<HostId>, open: RwSignal<bool>) -> AnyView {
             let wanted = HostsWanted { hosts: Some(hosts.clone()), filter: None };
             async move {
                 let changed = rpc::many_hosts::label_hosts(wanted, words(set), words(drop)).await?;
-                toasts.say(format!("{} labelled anew", format::plural(changed as usize, "host")));
+                toasts.say(format!("Labels updated on {}", format::plural(changed as usize, "host")));
                 let _ = open.try_set(false);
                 Ok(())
             }
@@ -152,9 +152,9 @@ fn label_form(hosts: Vec<HostId>, open: RwSignal<bool>) -> AnyView {
     });
     let fields = view! {
         <Field label="Set" name="set_labels" value=set mono=true error=task.field("set")
-            placeholder="env=prod rack=4a" hint="key=value, separated by spaces. They replace what a host has for the same keys; its other labels stay."/>
+            placeholder="env=prod rack=4a" hint="key=value, separated by spaces. Existing values for these keys are replaced. Other labels are kept."/>
         <Field label="Remove" name="drop_labels" value=drop mono=true error=task.field("drop")
-            placeholder="rack" hint="Keys, separated by spaces."/>
+            placeholder="rack" hint="Label keys, separated by spaces."/>
     };
     form(task, submit, fields.into_any(), yes_or_cancel("Label", task, open))
 }
@@ -166,9 +166,9 @@ mod tests {
     #[test]
     fn a_look_says_how_far_it_is_and_how_it_ended() {
         let sweep = HostSweep { done: 34, of: 100, failed: 0, running: true };
-        assert_eq!(progress_words(sweep), "34 of 100 hosts looked at");
+        assert_eq!(progress_words(sweep), "34 of 100 hosts checked");
         let ended = HostSweep { failed: 2, running: false, ..sweep };
-        assert_eq!(end_words(ended), "Cancelled: 34 of 100 hosts looked at, 2 in vain");
-        assert_eq!(end_words(HostSweep { done: 100, ..ended }), "100 of 100 hosts looked at, 2 in vain");
+        assert_eq!(end_words(ended), "Cancelled: 34 of 100 hosts checked, 2 failed");
+        assert_eq!(end_words(HostSweep { done: 100, ..ended }), "100 of 100 hosts checked, 2 failed");
     }
 }

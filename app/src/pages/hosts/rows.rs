@@ -18,11 +18,11 @@ use quorate_domain::{
 pub(super) const COLUMNS: [Column; 7] = [
     Column::text("Name"),
     Column::text("State"),
-    Column::text("System"),
-    Column::text("Size"),
+    Column::text("OS"),
+    Column::text("CPU / memory"),
     Column::number("Disk sync"),
-    Column::text("Carries"),
-    Column::text("Checked"),
+    Column::text("Cluster"),
+    Column::text("Last checked"),
 ];
 
 /// A host's state in words, worst weight first.
@@ -32,19 +32,19 @@ pub(crate) fn host_state(host: &HostSummary) -> (Tone, String) {
 
 fn state(host: &HostSummary, checks: &[Check]) -> (Tone, String) {
     match (&host.trust, &host.contact) {
-        (Trust::Changed { .. }, _) => (Tone::Bad, "Host key changed: nothing is sent".into()),
+        (Trust::Changed { .. }, _) => (Tone::Bad, "Host key changed".into()),
         (Trust::Waiting { offered }, Contact::Failed { reason, .. }) if offered.is_empty() => {
-            (Tone::Bad, format!("Not reached: {reason}"))
+            (Tone::Bad, format!("Unreachable: {reason}"))
         }
-        (Trust::Waiting { offered }, _) if offered.is_empty() => (Tone::Busy, "Key is being fetched".into()),
+        (Trust::Waiting { offered }, _) if offered.is_empty() => (Tone::Busy, "Fetching host key".into()),
         (Trust::Waiting { .. }, Contact::Failed { reason, .. }) => {
             // Its card says all of it.
             (Tone::Bad, reason.split(". ").next().unwrap_or_default().to_owned())
         }
-        (Trust::Waiting { .. }, _) => (Tone::Risk, "Key waits for you".into()),
+        (Trust::Waiting { .. }, _) => (Tone::Risk, "Host key not trusted".into()),
         (_, Contact::Failed { reason, .. }) => (Tone::Bad, reason.clone()),
-        (_, Contact::Never) => (Tone::Busy, "Not asked yet".into()),
-        (_, Contact::Ok { .. }) if host.facts.is_none() => (Tone::Busy, "Facts are being gathered".into()),
+        (_, Contact::Never) => (Tone::Busy, "Not checked yet".into()),
+        (_, Contact::Ok { .. }) if host.facts.is_none() => (Tone::Busy, "Gathering facts".into()),
         (_, Contact::Ok { .. }) => verdict_words(checks),
     }
 }
@@ -86,7 +86,7 @@ pub(super) fn judge(hosts: &[HostSummary]) -> Vec<Judged> {
 fn target_of(host: &HostSummary, all: &[HostSummary]) -> String {
     match host.jump.as_ref().and_then(|jump| all.iter().find(|other| other.id == *jump)) {
         None => host.target(),
-        Some(jump) => format!("{} through {}", host.target(), jump.name),
+        Some(jump) => format!("{} via {}", host.target(), jump.name),
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn row(judged: &Judged, all: &[HostSummary], clusters: &[(ClusterId, 
         (Some(operation), _) => Cell::Link { href: routes::operation(operation), text: "operation in progress".into() },
         (None, Some(cluster)) => {
             let name = clusters.iter().find(|(id, _)| id == cluster).map(|(_, name)| name.clone());
-            Cell::Link { href: routes::cluster(cluster), text: name.unwrap_or_else(|| "a member".into()) }
+            Cell::Link { href: routes::cluster(cluster), text: name.unwrap_or_else(|| "View cluster".into()) }
         }
         (None, None) => Cell::Empty,
     };
@@ -162,7 +162,7 @@ mod tests {
         let mut hosts = vec![sample::host(1), sample::host(2)];
         hosts[1].jump = Some(hosts[0].id.clone());
         assert_eq!(target_of(&hosts[0], &hosts), hosts[0].target());
-        assert_eq!(target_of(&hosts[1], &hosts), format!("{} through lab1", hosts[1].target()));
+        assert_eq!(target_of(&hosts[1], &hosts), format!("{} via lab1", hosts[1].target()));
     }
 
     #[test]
@@ -185,6 +185,6 @@ mod tests {
         host.trust = Trust::Waiting { offered: Vec::new() };
         assert_eq!(host_state(&host).0, Tone::Busy);
         host.contact = Contact::Failed { at: Timestamp(0), reason: "connection refused".into() };
-        assert_eq!(host_state(&host), (Tone::Bad, "Not reached: connection refused".into()));
+        assert_eq!(host_state(&host), (Tone::Bad, "Unreachable: connection refused".into()));
     }
 }

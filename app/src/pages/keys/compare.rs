@@ -199,27 +199,27 @@ impl Comparing {
         let result = memo(move || self.found.with(Option::is_some));
         let result = move || result.get().then(|| self.result());
         let busy = Signal::derive(move || t.busy.get() || self.opening.busy.get());
-        let opening = move || self.opening.busy.get().then_some("The other snapshot is being opened…");
+        let opening = move || self.opening.busy.get().then_some("Opening the other snapshot…");
         let snapshot = self.here.with_value(|here| match here {
             Here::Snapshot(opened) => Some(take::dialog(self.taking, opened.clone())),
             Here::Cluster(..) => None,
         });
         view! {
             <form class="form wizard" on:submit=submit>
-                <section class="panel" aria-label="What is compared">
+                <section class="panel" aria-label="Comparison settings">
                     <h2>"Compare the keys of "<bdi>{name}</bdi></h2>
-                    <Field label="Keys that start with (empty: all)" name="prefix" value=self.prefix mono=true hint=KEY_HINT error=t.field("prefix")/>
-                    <Select label="With those of" name="other" value=self.there options=options/>
+                    <Field label="Prefix (empty for all keys)" name="prefix" value=self.prefix mono=true hint=KEY_HINT error=t.field("prefix")/>
+                    <Select label="Compare with" name="other" value=self.there options=options/>
                     <div class="form-grid">
-                        <Field label="Revision here (empty: now)" name="revision" value=self.revision error=t.field("revision")/>
-                        <Field label="Revision there (empty: now)" name="other_revision" value=self.other_revision error=t.field("other_revision")/>
+                        <Field label="Source revision (empty for latest)" name="revision" value=self.revision error=t.field("revision")/>
+                        <Field label="Target revision (empty for latest)" name="other_revision" value=self.other_revision error=t.field("other_revision")/>
                     </div>
                     <ProblemBox problem=t.general()/>
                     <ProblemBox problem=self.opening.problem/>
                     <p class="muted" role="status">{move || opening()}</p>
                     <div class="form-actions">
                         <Button label="Compare" look=Look::Primary submit=true busy=busy/>
-                        <a class=Look::Plain.class() href=keys>"Back to the keys"</a>
+                        <a class=Look::Plain.class() href=keys>"Back to keys"</a>
                     </div>
                 </section>
             </form>
@@ -239,7 +239,7 @@ impl Comparing {
         });
         let same = move || {
             same.get().then(|| {
-                empty_state("The same", "Every key that you may read has the same value on both sides.", ().into_any())
+                empty_state("No differences", "All keys that you can read have the same value on both sides.", ().into_any())
             })
         };
         let stop = Callback::new(move |()| self.stopped.set(true));
@@ -252,8 +252,8 @@ impl Comparing {
             }
             .into_any(),
             (false, true) => view! {
-                <p class="muted">"Not all was compared yet."</p>
-                <Button label="Go on" on_press=go_on/>
+                <p class="muted">"The comparison is incomplete."</p>
+                <Button label="Continue" on_press=go_on/>
             }
             .into_any(),
             (false, false) => ().into_any(),
@@ -293,14 +293,14 @@ impl Comparing {
         let more = move || {
             let (hidden, _) = hidden.get();
             (hidden > 0).then(|| {
-                let label = format!("More ({} left)", format::count(hidden));
+                let label = format!("Show more ({} left)", format::count(hidden));
                 view! { <Button label=label look=Look::Bare on_press=more/> }
             })
         };
         let cut = move || {
             let (_, cut) = hidden.get();
             (cut > 0).then(|| {
-                format!("{} more differ and are only counted. Compare a smaller part to see them.", format::count(cut))
+                format!("Differences not listed: {}. Compare a narrower prefix to see them.", format::count(cut))
             })
         };
         view! {
@@ -317,9 +317,9 @@ impl Comparing {
         let query = self.found.with_untracked(|found| found.as_ref().map(|f| f.query.clone())).unwrap_or_default();
         let key = Key([query.prefix.as_bytes(), found.key.as_bytes()].concat());
         let (tone, words) = match found.kind {
-            DifferenceKind::OnlyHere => (Tone::Info, "only here"),
-            DifferenceKind::OnlyThere => (Tone::Quiet, "only there"),
-            DifferenceKind::Differs => (Tone::Risk, "differs"),
+            DifferenceKind::OnlyHere => (Tone::Info, "only in source"),
+            DifferenceKind::OnlyThere => (Tone::Quiet, "only in target"),
+            DifferenceKind::Differs => (Tone::Info, "different"),
         };
         difference(&key, (tone, words), note(found), Some(self.ask(query)))
     }
@@ -355,7 +355,7 @@ impl Comparing {
             }
         };
         let link = |(from, of): (&ClusterId, &str), (to, into): (&ClusterId, &str)| {
-            let words = format!("Copy these from {of} to {into}…");
+            let words = format!("Copy from {of} to {into}…");
             view! { <a class=Look::Plain.class() href=routes::copy_keys_to(from, to, &prefix)>{words}</a> }.boxed()
         };
         let (here, there) = ((&here, name.as_str()), (&other, there.as_str()));

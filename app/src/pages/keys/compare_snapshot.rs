@@ -35,7 +35,7 @@ pub(crate) fn CompareSnapshot() -> AnyView {
 /// The live cluster it is of, then other clusters, then other snapshots, newest first.
 fn choices(of: &Snapshot, clusters: Vec<(ClusterId, String)>, snapshots: &[Snapshot]) -> Vec<(String, String)> {
     let (own, rest): (Vec<_>, Vec<_>) = clusters.into_iter().partition(|(id, _)| Some(id) == of.cluster.as_ref());
-    let own = own.into_iter().map(|(id, name)| (id.to_string(), format!("{name}, as it is now")));
+    let own = own.into_iter().map(|(id, name)| (id.to_string(), format!("{name} (live)")));
     let rest = rest.into_iter().map(|(id, name)| (id.to_string(), name));
     let snapshots = snapshots.iter().filter(|snapshot| snapshot.is_good() && snapshot.id != of.id);
     let snapshots = snapshots.map(|snapshot| (snapshot.id.to_string(), snapshot.name.clone()));
@@ -76,6 +76,6 @@ mod tests {
         ];
         let all = choices(&of, clusters, &[of.clone(), good, failed]);
         let words: Vec<&str> = all.iter().map(|(_, words)| words.as_str()).collect();
-        assert_eq!(words, ["demo, as it is now", "other", "older.db"]);
+        assert_eq!(words, ["demo (live)", "other", "older.db"]);
     }
 }

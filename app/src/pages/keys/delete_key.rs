@@ -28,15 +28,15 @@ pub(super) fn dialog(opened: Opened, open: RwSignal<bool>, task: Task) -> AnyVie
                     }
                     EditOutcome::Lost => {
                         opened.browser.changed(&delete.key);
-                        Err(too_late("it was not deleted", "Look at what is there now before you delete it."))
+                        Err(too_late("it was not deleted", "Review the current value before you delete the key."))
                     }
                 }
             }
         });
     });
     view! {
-        <Sure open=open title="Delete this key?" yes="Delete it" task=task on_yes=delete>
-            <p>"The console keeps what is in it for a while, so that it can be put back."</p>
+        <Sure open=open title="Delete this key?" yes="Delete" task=task on_yes=delete>
+            <p>"The console keeps the value for a limited time so that you can undo the deletion."</p>
         </Sure>
     }
     .into_any()

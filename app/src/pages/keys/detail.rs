@@ -40,7 +40,7 @@ pub(super) enum Tab {
 
 impl Tab {
     const ALL: [(Tab, &'static str); 4] =
-        [(Tab::Value, "Value"), (Tab::History, "History"), (Tab::Watch, "Watch"), (Tab::Everywhere, "On every member")];
+        [(Tab::Value, "Value"), (Tab::History, "History"), (Tab::Watch, "Watch"), (Tab::Everywhere, "All members")];
 
     /// Whether it says anything of a snapshot, which never changes and has no members.
     fn of_snapshots(self) -> bool {
@@ -137,7 +137,7 @@ impl Opened {
                 let missing = found.is_none();
                 // The page may show another key by now.
                 if self.listed.try_set(found).is_none() && missing {
-                    return Err(AppError(Problem::new(ProblemKind::NotFound, "There is no such key (any more)")));
+                    return Err(AppError(Problem::new(ProblemKind::NotFound, "Key not found")));
                 }
                 Ok(())
             }
@@ -253,15 +253,16 @@ pub(super) fn detail(browser: Browser, key: Key) -> AnyView {
 fn names_only(opened: Opened) -> AnyView {
     let rights = opened.browser.rights;
     let why = if rights.ruled() {
-        format!("{}. Ask an admin if you need this one.", rights.allowed(Action::ReadValues))
+        format!("{}. Ask an admin for access to this key.", rights.allowed(Action::ReadValues))
     } else {
-        "Your role sees names of keys and not what is in them. Operators and admins read values, unless a rule for this key says otherwise; ask an admin.".to_owned()
+        "Your role can list keys but cannot read values. Reading values requires the operator or admin role, \
+         unless a key rule says otherwise. Ask an admin for access.".to_owned()
     };
     view! {
         <div class="note tone-info">
             {Icon::Info.view()}
             <div>
-                <p class="note-title">"You may see the name only"</p>
+                <p class="note-title">"No permission to read this value"</p>
                 <p>{why}</p>
             </div>
         </div>
@@ -288,9 +289,9 @@ fn tabs(tab: RwSignal<Tab>, browser: Browser) -> AnyView {
         .boxed()
     };
     let snapshot = browser.snapshot().is_some();
-    let unsaved = move || browser.unsaved.get().then(|| badge(Tone::Risk, "not saved".into()));
+    let unsaved = move || browser.unsaved.get().then(|| badge(Tone::Risk, "unsaved".into()));
     view! {
-        <div class="tabs key-tabs" role="group" aria-label="What to show of the key">
+        <div class="tabs key-tabs" role="group" aria-label="Key views">
             {Tab::ALL.into_iter().filter(|(tab, _)| !snapshot || tab.of_snapshots()).map(button).collect_view()}
             <span>{move || unsaved()}</span>
         </div>
@@ -308,7 +309,7 @@ fn value_tab(opened: Opened) -> AnyView {
         _ if gone.get() => ().into_any(),
         (true, false) => view! { {value::value(opened)} {actions(opened)} }.into_any(),
         (false, _) if opened.task.problem.with(Option::is_some) => ().into_any(),
-        (false, _) => view! { <p class="muted" aria-busy="true">"Reading…"</p> }.boxed(),
+        (false, _) => view! { <p class="muted" aria-busy="true">"Loading…"</p> }.boxed(),
     };
     view! {
         <ProblemBox problem=opened.task.problem/>
@@ -331,7 +332,7 @@ fn actions(opened: Opened) -> AnyView {
     // The copy may have a name that may be written where this one may not.
     let copy = (readable && opened.browser.rights.write)
         .then(|| view! { <Button label="Rename or copy" on_press=Callback::new(move |()| moving.set(true))/> });
-    let again = view! { <Button label="Read again" look=Look::Bare busy=opened.task.busy on_press=again/> };
+    let again = view! { <Button label="Refresh" look=Look::Bare busy=opened.task.busy on_press=again/> };
     let unseen = memo(move || opened.meta().is_none());
     let delete = opened.may(Action::DeleteKeys).then(|| {
         let ask = Callback::new(move |()| deleting.set(true));
@@ -358,7 +359,7 @@ fn actions(opened: Opened) -> AnyView {
 
 /// Somebody else was faster.
 pub(super) fn too_late(what: &str, next: &str) -> AppError {
-    let title = format!("Somebody changed it meanwhile: {what}");
+    let title = format!("The key was modified concurrently: {what}");
     AppError(Problem::new(ProblemKind::Conflict, title).with_detail(next))
 }
 

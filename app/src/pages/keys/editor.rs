@@ -190,8 +190,8 @@ pub(super) fn begin(opened: Opened, task: Task) {
         let is_text = opened.view.with_untracked(|view| view.as_ref().is_some_and(|view| view.is_text));
         let (whole, encoding) = whole(opened, if is_text { Encoding::Text } else { Encoding::Base64 }).await?;
         if whole.cut {
-            let problem = Problem::new(ProblemKind::Invalid, "This value is too large to be edited here")
-                .with_detail("Download it, change it, and write it with etcdctl.");
+            let problem = Problem::new(ProblemKind::Invalid, "This value is too large to edit in the console")
+                .with_detail("Download it, edit it and write it with etcdctl.");
             return Err(problem.into());
         }
         let draft = Draft::new(&whole, encoding);
@@ -217,8 +217,8 @@ async fn whole(opened: Opened, wanted: Encoding) -> Result<(ValueView, Encoding)
         view = ask(Form::Base64).await?;
     }
     let encoding = editable(&view).ok_or_else(|| {
-        let problem = Problem::new(ProblemKind::Conflict, "The value is masked by now, so it cannot be edited");
-        problem.with_detail("Read it again and reveal it first.")
+        let problem = Problem::new(ProblemKind::Conflict, "Cannot edit the value: it is now masked");
+        problem.with_detail("Refresh the key and reveal the value first.")
     })?;
     Ok((view, encoding))
 }
@@ -333,12 +333,12 @@ fn form(opened: Opened, draft: Draft, task: Task) -> AnyView {
     let unchecked = Callback::new(move |()| save(opened, draft, task, Syntax::Any));
     let anyway = move || anyway(draft, wrong, unchecked);
     let cancel = Callback::new(move |()| opened.draft.set(None));
-    let checks = [("any", "Nothing"), ("json", "JSON"), ("yaml", "YAML")];
+    let checks = [("any", "None"), ("json", "JSON"), ("yaml", "YAML")];
     let checks = checks.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
     let text = draft.encoding == Encoding::Text;
-    let label = if text { "Value" } else { "Value, in base64" };
+    let label = if text { "Value" } else { "Value (base64)" };
     let packed = draft.gzip.then(|| {
-        view! { <p class="muted">"This value is packed with gzip. What you change here are its bytes as they are stored."</p> }
+        view! { <p class="muted">"This value is gzip-compressed. You are editing the compressed bytes."</p> }
     });
     let hint =
         if draft.line_ending.get_untracked() == LineEnding::Crlf { "Lines are saved with CRLF endings." } else { "" };
@@ -348,7 +348,7 @@ fn form(opened: Opened, draft: Draft, task: Task) -> AnyView {
             <TextArea label=label name="value" value=draft.text rows=16 error=wrong hint=hint/>
             <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large) role="status">{move || size.with(|(words, _)| words.clone())}</p>
             <div class="form-grid">
-                {text.then(|| view! { <Select label="Check that it is" name="syntax" value=draft.syntax options=checks/> })}
+                {text.then(|| view! { <Select label="Validation" name="syntax" value=draft.syntax options=checks/> })}
                 {lease_fields(draft.lease, draft.lease_id, task)}
             </div>
             <ProblemBox problem=task.general()/>
@@ -356,7 +356,7 @@ fn form(opened: Opened, draft: Draft, task: Task) -> AnyView {
                 <Button label="Save" look=Look::Primary submit=true busy=task.busy/>
                 {move || anyway()}
                 <Button label="Cancel" on_press=cancel/>
-                <span class="muted"><kbd>"Ctrl S"</kbd>{move || format!(" saved only if still at rev {}", format::count(draft.seen.get().0))}</span>
+                <span class="muted"><kbd>"Ctrl S"</kbd>{move || format!(" saves only if the key is still at rev {}", format::count(draft.seen.get().0))}</span>
             </div>
         </form>
     }
@@ -364,12 +364,12 @@ fn form(opened: Opened, draft: Draft, task: Task) -> AnyView {
 }
 
 fn lease_fields(lease: RwSignal<String>, id: RwSignal<String>, task: Task) -> AnyView {
-    let choices = [("keep", "As it is"), ("drop", "None: it stays for ever"), ("set", "Another one…")];
+    let choices = [("keep", "Keep current"), ("drop", "None (never expires)"), ("set", "Attach another lease…")];
     let choices = choices.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
     let set = memo(move || lease.with(|lease| lease == "set"));
     view! {
         <Select label="Lease" name="lease" value=lease options=choices/>
-        {move || set.get().then(|| view! { <Field label="Id of the lease" name="lease_id" value=id mono=true error=task.field("lease_id")/> })}
+        {move || set.get().then(|| view! { <Field label="Lease ID" name="lease_id" value=id mono=true error=task.field("lease_id")/> })}
     }
     .into_any()
 }

@@ -19,7 +19,7 @@ use quorate_domain::keys::{EveryMember, MemberReading};
 
 static COLUMNS: [Column; 5] = [
     Column::text("Member"),
-    Column::number("Its revision"),
+    Column::number("Member revision"),
     Column::number("Mod revision"),
     Column::number("Size"),
     Column::text("SHA-256"),
@@ -46,14 +46,14 @@ pub(super) fn tab(opened: Opened) -> AnyView {
         answer.with(|answer| {
             let answer = answer.as_ref()?;
             let said = badge(tone(answer.agree), answer.words.clone());
-            Some(view! { <p role="status">{said}" "<span class="muted">"asked "{time::ago(answer.at)}</span></p> })
+            Some(view! { <p role="status">{said}" "<span class="muted">"checked "{time::ago(answer.at)}</span></p> })
         })
     };
     view! {
         {move || verdict()}
         <ProblemBox problem=task.problem/>
-        <DataTable caption="The key on every member" columns=&COLUMNS rows=rows/>
-        <div class="form-actions"><Button label="Ask again" busy=task.busy on_press=ask/></div>
+        <DataTable caption="Key on each member" columns=&COLUMNS rows=rows/>
+        <div class="form-actions"><Button label="Refresh" busy=task.busy on_press=ask/></div>
     }
     .into_any()
 }
@@ -70,7 +70,7 @@ fn row(reading: &MemberReading) -> Row {
     let answers = reading.problem.is_empty();
     let last = match (answers, reading.mod_revision) {
         (false, _) => Cell::Badge { tone: Tone::Risk, text: reading.problem.clone() },
-        (true, None) => Cell::Muted("no such key".into()),
+        (true, None) => Cell::Muted("key not found".into()),
         (true, Some(_)) => Cell::Mono(reading.digest.clone()),
     };
     let size = |size: u64| Cell::Number { value: size, text: format::bytes(size) };
@@ -102,7 +102,7 @@ mod tests {
             digest: String::new(),
             problem: String::new(),
         };
-        assert_eq!(row(&reading).cells[4], Cell::Muted("no such key".into()));
+        assert_eq!(row(&reading).cells[4], Cell::Muted("key not found".into()));
         reading.problem = "no answer within 2 s".into();
         assert_eq!(row(&reading).cells[1], Cell::Empty);
         assert!(matches!(&row(&reading).cells[4], Cell::Badge { tone: Tone::Risk, .. }));

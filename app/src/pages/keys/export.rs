@@ -24,15 +24,15 @@ use quorate_domain::{
 const FORMATS: [(&str, &str, &str); 4] = [
     (
         "ndjson",
-        "NDJSON, a record a line",
-        "Keeps every byte, lease and revision, and is the best to import again: a broken line is named.",
+        "NDJSON (one record per line)",
+        "Preserves values, leases and revisions exactly. Recommended for import: errors are reported by line.",
     ),
-    ("json", "JSON, a list", "Keeps the same as NDJSON, as one document for programs that read whole files."),
-    ("yaml", "YAML, a list", "Keeps the same, for people who read it and change it by hand. Comes back up to 64 MiB."),
+    ("json", "JSON (array)", "The same data as NDJSON, in a single document."),
+    ("yaml", "YAML (list)", "The same data as NDJSON, for reading and editing manually. Can be imported up to 64 MiB."),
     (
         "etcdctl",
         "etcdctl-compatible JSON",
-        "Looks as “etcdctl get --prefix -w json” prints it, keys and values in base64, for scripts that read that.",
+        "The format of “etcdctl get --prefix -w json”, with base64 keys and values.",
     ),
 ];
 
@@ -53,7 +53,7 @@ pub(super) fn typed_revision(text: &str) -> Result<Option<u64>, String> {
         return Ok(None);
     }
     let number = digits.parse().ok().filter(|revision| *revision > 0);
-    number.map(Some).ok_or_else(|| "Give the number of a revision, or leave it empty for now".to_owned())
+    number.map(Some).ok_or_else(|| "Enter a revision number, or leave empty for the latest revision".to_owned())
 }
 
 fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
@@ -82,7 +82,7 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
     view! {
         <div class="form">
             <Field
-                label="Keys that start with (empty: all)"
+                label="Prefix (empty for all keys)"
                 name="export_prefix"
                 value=prefix
                 mono=true
@@ -91,15 +91,15 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
             />
             <Select label="Format" name="export_format" value=format options=options/>
             <p class="muted" role="status">{move || about()}</p>
-            <p class="muted">{format!("Your browser shows how much has come, and can stop it. A file is imported again if it has no more than {}.", format::bytes(FILE_MAX))}</p>
+            <p class="muted">{format!("Track or cancel the download in your browser. Files up to {} can be imported.", format::bytes(FILE_MAX))}</p>
             <Field
-                label="Revision (may stay empty)"
+                label="Revision (optional)"
                 name="export_revision"
                 value=revision
-                hint="As the keys were then, as far back as etcd was not compacted. Empty: now. The whole file is of one revision."
+                hint="All keys are exported at this revision, which must not be compacted. Leave empty for the latest."
                 error=Signal::derive(move || at.with(error_of::<Option<u64>>))
             />
-            <CheckBox label="With the values of masked keys" name="export_reveal" value=reveal/>
+            <CheckBox label="Include masked keys" name="export_reveal" value=reveal/>
             <p class="muted" role="status">{move || masked_words(reveal.get())}</p>
             <div class="form-actions">
                 {move || download()}
@@ -117,9 +117,9 @@ fn error_of<T>(typed: &Result<T, String>) -> Option<String> {
 /// What becomes of masked keys.
 fn masked_words(reveal: bool) -> &'static str {
     if reveal {
-        "Masked keys are in the file with their values, and the audit trail says that you took them."
+        "Masked keys are exported with their values. This is recorded in the audit log."
     } else {
-        "Keys whose values are masked are left out of the file."
+        "Masked keys are excluded from the file."
     }
 }
 
@@ -141,6 +141,6 @@ mod tests {
     fn each_format_says_what_it_is_for_and_each_choice_what_it_leaves_out() {
         assert!(FORMATS.iter().all(|(name, ..)| !purpose(name).is_empty()));
         assert!(purpose("yaml").contains(&format::bytes(DOCUMENT_MAX)));
-        assert!(masked_words(false).contains("left out") && masked_words(true).contains("audit trail"));
+        assert!(masked_words(false).contains("excluded") && masked_words(true).contains("audit log"));
     }
 }

@@ -54,14 +54,14 @@ pub(super) fn facts(opened: Opened) -> AnyView {
 fn meta_words(meta: &KeyMeta, ttl: Option<i64>) -> String {
     let mut words = vec![
         format!("mod rev {}", format::count(meta.mod_revision.0)),
-        format!("create {}", format::count(meta.create_revision.0)),
+        format!("create rev {}", format::count(meta.create_revision.0)),
         format!("version {}", format::count(meta.version.0)),
     ];
     words.extend(meta.size.map(|size| format::bytes(size.0)));
     words.extend(meta.lease.map(|lease| {
         let left = ttl.map_or_else(String::new, |left| match left {
-            0 => " ends now".to_owned(),
-            left => format!(" ends in {}", ttl_words(left)),
+            0 => " expires now".to_owned(),
+            left => format!(" expires in {}", ttl_words(left)),
         });
         format!("lease {lease}{left}")
     }));
@@ -77,7 +77,7 @@ pub(super) fn ttl_words(seconds: i64) -> String {
 }
 
 fn gzip_words(view: &ValueView) -> Option<&'static str> {
-    let words = if view.form == Form::Base64 { "gzip, as it is stored" } else { "gzip, shown unpacked" };
+    let words = if view.form == Form::Base64 { "gzip (compressed)" } else { "gzip (decompressed)" };
     view.gzip.then_some(words)
 }
 
@@ -99,11 +99,11 @@ mod tests {
     #[test]
     fn what_is_known_of_a_key_is_one_line() {
         let mut meta = sample::key_meta();
-        assert_eq!(meta_words(&meta, None), "mod rev 5 · create 5 · version 1 · 10 B");
+        assert_eq!(meta_words(&meta, None), "mod rev 5 · create rev 5 · version 1 · 10 B");
         meta.lease = Some(LeaseId(0x694d));
         meta.size = None;
-        assert_eq!(meta_words(&meta, Some(27)), "mod rev 5 · create 5 · version 1 · lease 694d ends in 27 s");
-        assert!(meta_words(&meta, Some(0)).ends_with("ends now"));
+        assert_eq!(meta_words(&meta, Some(27)), "mod rev 5 · create rev 5 · version 1 · lease 694d expires in 27 s");
+        assert!(meta_words(&meta, Some(0)).ends_with("expires now"));
         assert_eq!(ttl_words(250), "4 min 10 s");
     }
 
@@ -112,9 +112,9 @@ mod tests {
         let mut view = sample::key_value("/a", "x");
         assert_eq!(gzip_words(&view), None);
         view.gzip = true;
-        assert_eq!(gzip_words(&view), Some("gzip, shown unpacked"));
+        assert_eq!(gzip_words(&view), Some("gzip (decompressed)"));
         view.form = Form::Base64;
-        assert_eq!(gzip_words(&view), Some("gzip, as it is stored"));
+        assert_eq!(gzip_words(&view), Some("gzip (compressed)"));
     }
 
     #[test]

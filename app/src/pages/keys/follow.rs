@@ -73,7 +73,7 @@ impl Heard {
 
     /// The stream was opened anew.
     fn reopen(&mut self) {
-        let words = format!("Nothing was heard for a while after rev {}", format::count(self.revision.0));
+        let words = format!("Watch interrupted after rev {}: changes may be missing", format::count(self.revision.0));
         let gap = Entry::Missed(words);
         // It may have been opened for something else meanwhile, and then for this again: that is one gap.
         let told = self.entries.first().is_some_and(|(_, newest)| *newest == gap);
@@ -101,7 +101,7 @@ pub(super) fn tab(opened: Opened) -> AnyView {
     let (browser, key) = (opened.browser, opened.name());
     let separator = browser.place.with_untracked(|place| place.separator.clone());
     let around = folder_of(&key, &separator);
-    let words = if around.is_empty() { "All keys of the cluster".to_owned() } else { format!("All keys of {around}") };
+    let words = if around.is_empty() { "Watch all keys in the cluster".to_owned() } else { format!("Watch all keys under {around}") };
     let whole = browser.rights.may(Action::ReadValues, &around);
     let whole = whole.then(|| view! { <CheckBox label=words name="whole_folder" value=folder/> });
     let here = Signal::stored(true);
@@ -127,7 +127,7 @@ pub(super) fn folder(browser: Browser, watching: RwSignal<Option<Key>>, folder: 
     view! {
         <div class="key-back"><Button label="← All keys" look=Look::Bare on_press=end/></div>
         <div class="key-title">
-            <h2>"Changes of "{name}</h2>
+            <h2>"Changes to "{name}</h2>
             <div class="watch-end"><Button label="Stop watching" on_press=end/></div>
         </div>
         {followed(browser, folder, here, true)}
@@ -175,8 +175,8 @@ fn followed(browser: Browser, prefix: Key, here: Signal<bool>, all: bool) -> Any
     });
     view! {
         <div class="watch-tools">
-            <Field label="Containing" name="watch_text" value=text/>
-            <Button label=Signal::derive(move || if paused.get() { "Continue" } else { "Pause" }.to_owned()) on_press=pause/>
+            <Field label="Filter" name="watch_text" value=text/>
+            <Button label=Signal::derive(move || if paused.get() { "Resume" } else { "Pause" }.to_owned()) on_press=pause/>
         </div>
         <p class="muted" role="status">{move || status.get()}</p>
         <ol class="watch" tabindex="0" aria-label="Changes, newest first">
@@ -190,13 +190,13 @@ fn status_words(link: Link, heard: &Heard, waiting: Option<u64>) -> String {
     let number = |n: u64| format::plural(usize::try_from(n).unwrap_or(usize::MAX), "change");
     match (waiting, link) {
         (Some(0), _) => "Paused".to_owned(),
-        (Some(n), _) => format!("Paused, {} came since", number(n)),
-        (None, _) if !heard.problem.is_empty() => format!("Nothing comes at the moment: {}", heard.problem),
-        (None, Link::Live | Link::Outdated) if heard.revision == Wide(0) => "Beginning to watch…".to_owned(),
+        (Some(n), _) => format!("Paused, {} since pausing", number(n)),
+        (None, _) if !heard.problem.is_empty() => format!("Watch interrupted: {}", heard.problem),
+        (None, Link::Live | Link::Outdated) if heard.revision == Wide(0) => "Starting watch…".to_owned(),
         (None, Link::Live | Link::Outdated) => {
-            format!("Watching; all is told up to rev {}", format::count(heard.revision.0))
+            format!("Watching; up to date at rev {}", format::count(heard.revision.0))
         }
-        (None, _) => "No connection to the console now".to_owned(),
+        (None, _) => "Not connected to the console".to_owned(),
     }
 }
 
@@ -212,7 +212,7 @@ fn entry_view(entry: &Entry, named: Option<Browser>) -> AnyView {
 
 fn change_view(change: &KeyChange, named: Option<Browser>) -> AnyView {
     let what = match change.deleted {
-        true => badge(Tone::Risk, "deleted".into()),
+        true => badge(Tone::Quiet, "deleted".into()),
         false => badge(Tone::Info, if change.meta.version.0 == 1 { "created" } else { "changed" }.into()),
     };
     let name = named.map(|browser| {
@@ -292,10 +292,10 @@ mod tests {
         let mut heard = Heard::default();
         heard.reopen();
         assert!(heard.entries.is_empty(), "nothing was heard, so nothing was missed");
-        assert_eq!(status_words(Link::Live, &heard, None), "Beginning to watch…");
+        assert_eq!(status_words(Link::Live, &heard, None), "Starting watch…");
         heard.take(news(&[5], ""));
-        assert_eq!(status_words(Link::Live, &heard, None), "Watching; all is told up to rev 5");
-        assert_eq!(status_words(Link::Live, &heard, Some(1)), "Paused, 1 change came since");
+        assert_eq!(status_words(Link::Live, &heard, None), "Watching; up to date at rev 5");
+        assert_eq!(status_words(Link::Live, &heard, Some(1)), "Paused, 1 change since pausing");
         heard.problem = "no leader".into();
         assert!(status_words(Link::Live, &heard, None).ends_with("no leader"));
         heard.reopen();

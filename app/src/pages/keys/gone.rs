@@ -32,13 +32,13 @@ pub(super) fn note(opened: Opened) -> AnyView {
                     if opened.is_shown() {
                         opened.read();
                     }
-                    Err(too_late("nothing was put back", "It is there again: look at what is in it now."))
+                    Err(too_late("it was not restored", "The key has been recreated. Review its current value."))
                 }
             }
         });
     });
     let restore = seen.filter(|_| write).map(|_| {
-        view! { <Button label="Restore it" look=Look::Primary busy=task.busy on_press=back/> }
+        view! { <Button label="Restore key" look=Look::Primary busy=task.busy on_press=back/> }
     });
     let history = Callback::new(move |()| opened.tab.set(Tab::History));
     view! {
@@ -49,7 +49,7 @@ pub(super) fn note(opened: Opened) -> AnyView {
                 <p>{words(seen, write)}</p>
                 <div class="form-actions">
                     {restore}
-                    <Button label="See its history" on_press=history/>
+                    <Button label="View history" on_press=history/>
                 </div>
                 <ProblemBox problem=task.problem/>
             </div>
@@ -59,16 +59,16 @@ pub(super) fn note(opened: Opened) -> AnyView {
 }
 
 fn title(seen: Option<Wide>) -> &'static str {
-    if seen.is_some() { "This key was deleted" } else { "There is no such key" }
+    if seen.is_some() { "This key was deleted" } else { "Key not found" }
 }
 
 fn words(seen: Option<Wide>, write: bool) -> String {
     match seen {
         Some(revision) => {
-            let restore = if write { " You can make it again as it was then." } else { "" };
-            format!("It was gone when it was read again; you saw it at rev {}.{restore}", format::count(revision.0))
+            let restore = if write { " You can restore that version." } else { "" };
+            format!("The key no longer exists. You last viewed it at rev {}.{restore}", format::count(revision.0))
         }
-        None => "It was deleted, or never was. Its history says what it was, as far back as etcd keeps it.".to_owned(),
+        None => "The key was deleted or never existed. Its history shows any versions since the last compaction.".to_owned(),
     }
 }
 
@@ -78,8 +78,8 @@ mod tests {
 
     #[test]
     fn a_key_that_was_seen_is_told_from_one_that_never_was() {
-        assert_eq!((title(Some(Wide(7))), title(None)), ("This key was deleted", "There is no such key"));
-        assert!(words(Some(Wide(7)), true).ends_with("rev 7. You can make it again as it was then."));
+        assert_eq!((title(Some(Wide(7))), title(None)), ("This key was deleted", "Key not found"));
+        assert!(words(Some(Wide(7)), true).ends_with("rev 7. You can restore that version."));
         assert!(words(Some(Wide(7)), false).ends_with("rev 7."), "whoever may not write is offered nothing");
         assert!(words(None, true).contains("history"));
     }

@@ -24,7 +24,7 @@ pub(super) fn head(browser: Browser, search: Search, many: Many) -> AnyView {
     });
     let bar = move || {
         progress.get().map(|(value, max)| {
-            view! { <progress value=value.to_string() max=max.to_string() aria-label="Keys listed"></progress> }.boxed()
+            view! { <progress value=value.to_string() max=max.to_string() aria-label="Keys indexed"></progress> }.boxed()
         })
     };
     let note = move || {
@@ -37,7 +37,7 @@ pub(super) fn head(browser: Browser, search: Search, many: Many) -> AnyView {
         let bin = Callback::new(move |()| undoing.set(true));
         view! {
             <Button label="New key" look=Look::Primary on_press=create/>
-            <Button label="Undo bin" on_press=bin/>
+            <Button label="Undo history" on_press=bin/>
         }
         .into_any()
     });
@@ -112,7 +112,7 @@ fn listing(browser: Browser) -> AnyView {
             {toggle("Flat list", flat, flatten)}
             {move || index().then(|| toggle("Z to A", descending, turn))}
             <button type="button" class="button button-bare" on:click=move |_| { again.try_run(()); }>
-                "Read again"
+                "Refresh"
             </button>
         </div>
     }
@@ -127,17 +127,17 @@ fn index_words(index: &IndexState, source: Option<Source>, below: Option<u64>) -
     let revision = (live && index.revision.0 > 0).then(|| format!("rev {}", format::count(index.revision.0)));
     let why = |words: &str| if index.why.is_empty() { words.to_owned() } else { format!("{words} ({})", index.why) };
     let state = match index.phase {
-        IndexPhase::Live => why("index live"),
-        IndexPhase::Behind => why("index behind, catching up"),
+        IndexPhase::Live => why("key index up to date"),
+        IndexPhase::Behind => why("key index catching up"),
         IndexPhase::Building if index.expected.0 > 0 => format!(
-            "building the index: {} of {}",
+            "building key index: {} of {}",
             format::count(index.keys.0),
             format::count(index.expected.0.max(index.keys.0))
         ),
-        IndexPhase::Building => "building the index".to_owned(),
-        IndexPhase::TooLarge => why("too large for the index: paging straight from etcd"),
-        IndexPhase::Off if source == Some(Source::Etcd) => why("paging straight from etcd"),
-        IndexPhase::Off => why("no index"),
+        IndexPhase::Building => "building key index".to_owned(),
+        IndexPhase::TooLarge => why("too large for the key index: reading directly from etcd"),
+        IndexPhase::Off if source == Some(Source::Etcd) => why("reading directly from etcd"),
+        IndexPhase::Off => why("no key index"),
     };
     [keys, Some(state), revision].into_iter().flatten().collect::<Vec<_>>().join(" · ")
 }
@@ -156,14 +156,14 @@ mod tests {
             ..IndexState::default()
         };
         let said = |index: &IndexState, below| index_words(index, Some(Source::Etcd), below).replace('\u{202f}', " ");
-        assert_eq!(said(&index, None), "1 002 341 keys · index live · rev 19 204");
+        assert_eq!(said(&index, None), "1 002 341 keys · key index up to date · rev 19 204");
         index.phase = IndexPhase::Behind;
-        index.why = "no member answers".into();
-        assert!(said(&index, None).contains("behind, catching up (no member answers)"));
+        index.why = "no member is reachable".into();
+        assert!(said(&index, None).contains("key index catching up (no member is reachable)"));
         index = IndexState { phase: IndexPhase::Building, keys: Wide(10), expected: Wide(40), ..IndexState::default() };
-        assert_eq!(said(&index, Some(40)), "40 keys · building the index: 10 of 40");
+        assert_eq!(said(&index, Some(40)), "40 keys · building key index: 10 of 40");
         index.phase = IndexPhase::TooLarge;
-        assert_eq!(said(&index, None), "too large for the index: paging straight from etcd");
-        assert_eq!(said(&IndexState::default(), Some(1)), "1 key · paging straight from etcd");
+        assert_eq!(said(&index, None), "too large for the key index: reading directly from etcd");
+        assert_eq!(said(&IndexState::default(), Some(1)), "1 key · reading directly from etcd");
     }
 }

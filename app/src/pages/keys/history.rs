@@ -32,9 +32,9 @@ const PAGE: u32 = 50;
 
 static COLUMNS: [Column; 5] = [
     Column::number("Revision"),
-    Column::text("What"),
+    Column::text("Change"),
     Column::number("Size"),
-    Column::text("Begins with"),
+    Column::text("Preview"),
     Column::actions(),
 ];
 
@@ -95,7 +95,7 @@ pub(super) fn tab(opened: Opened) -> AnyView {
         <DataTable caption="History" columns=&COLUMNS rows=rows on_action=act/>
         <p class="muted">{move || ends.get()}</p>
         {move || older.get().is_some().then(|| view! { <Button label="Older" look=Look::Bare busy=task.busy on_press=more/> })}
-        {move || untold.get().is_some().then(|| view! { <Button label="Look further" busy=looking.busy on_press=further/> })}
+        {move || untold.get().is_some().then(|| view! { <Button label="Load older history" busy=looking.busy on_press=further/> })}
     }
     .into_any()
 }
@@ -130,12 +130,12 @@ fn end_words(page: &HistoryPage) -> Option<String> {
     if let Some(revision) = page.untold {
         let revision = format::count(revision.0);
         return Some(format!(
-            "etcd did not say in time what was before rev {revision}. To look further may take a minute."
+            "Timed out reading the history before rev {revision}. Loading older history may take a minute."
         ));
     }
     let compacted = page.compacted.0;
     (page.next.is_none() && compacted > 0)
-        .then(|| format!("Older changes may be gone: etcd was compacted at rev {}.", format::count(compacted)))
+        .then(|| format!("Older changes may be unavailable: etcd was compacted at rev {}.", format::count(compacted)))
 }
 
 fn row(change: &KeyChange, write: bool) -> Row {
@@ -188,7 +188,7 @@ fn compare(opened: Opened, revision: Wide, open: RwSignal<Option<Wide>>) -> AnyV
     view! {
         <section class="key-compare" aria-label="Comparison">
             <div class="panel-head">
-                <h3>{format!("From rev {} to now", format::count(revision.0))}</h3>
+                <h3>{format!("Changes since rev {}", format::count(revision.0))}</h3>
                 <Button label="Close" look=Look::Bare on_press=close/>
             </div>
             <ProblemBox problem=task.problem/>
@@ -209,7 +209,7 @@ pub(super) async fn restore(opened: Opened, revision: Wide, seen: Wide) -> Resul
     let restore = RestoreKey { key: key.clone(), revision, seen };
     let answer = rpc::keys::restore_key(opened.browser.cluster(), restore).await?;
     if answer.outcome == EditOutcome::Done {
-        let words = format!("{key} is again as it was at rev {}.", format::count(revision.0));
+        let words = format!("Restored {key} to its value at rev {}.", format::count(revision.0));
         opened.done(&key, words, &answer);
     }
     Ok(answer.outcome)
@@ -233,18 +233,18 @@ fn confirm(
                 EditOutcome::Done => Ok(()),
                 EditOutcome::Lost => {
                     opened.browser.changed(&key);
-                    Err(too_late("nothing was restored", "Look at the list again."))
+                    Err(too_late("it was not restored", "Review the history and retry."))
                 }
             }
         });
     });
     let title = Signal::derive(move || {
         let revision = restoring.get().map(|revision| format::count(revision.0));
-        format!("Write what it was at rev {}?", revision.unwrap_or_default())
+        format!("Restore the value from rev {}?", revision.unwrap_or_default())
     });
     view! {
-        <Sure open=open title=title yes="Restore it" no="Leave it" look=Look::Primary task=task on_yes=go>
-            <p>"What is there now is kept for a while and can be put back."</p>
+        <Sure open=open title=title yes="Restore" look=Look::Primary task=task on_yes=go>
+            <p>"The console keeps the current value for a limited time so that you can undo the restore."</p>
         </Sure>
     }
     .into_any()

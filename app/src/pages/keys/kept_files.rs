@@ -21,7 +21,7 @@ use quorate_domain::{KeyFileId, OperationId, keys::KeyFile};
 
 /// The dialog.
 pub(super) fn dialog(browser: Browser, open: RwSignal<bool>) -> AnyView {
-    view! { <Dialog open=open title="Kept files of keys">{move || content(browser, open)}</Dialog> }.boxed()
+    view! { <Dialog open=open title="Saved key files">{move || content(browser, open)}</Dialog> }.boxed()
 }
 
 /// The dialog's state.
@@ -53,7 +53,7 @@ fn content(browser: Browser, open: RwSignal<bool>) -> AnyView {
     });
     let words = move || kept.files.with(|files| list_words(files.as_deref(), reading.busy.get()));
     let reveal = browser.rights.values.then(|| {
-        let label = "Download with the values of masked keys; the audit trail notes it";
+        let label = "Include masked values in downloads (recorded in the audit log)";
         view! { <CheckBox label=label name="kept_reveal" value=kept.reveal/> }
     });
     let close = Callback::new(move |()| open.set(false));
@@ -94,12 +94,12 @@ impl Kept {
                 <p class="kept-file-name"><bdi>{file.name.clone()}</bdi></p>
                 <p class="muted">{size_words(file)}</p>
                 <p class="muted">
-                    {why(file)}" · by "{by(file)}" "{time::ago(file.at)}" · kept until "{file.until.to_utc_text()}
+                    {why(file)}" · by "{by(file)}" "{time::ago(file.at)}" · expires "{file.until.to_utc_text()}
                 </p>
                 <div class="form-actions">
                     {download}
                     {import}
-                    <Button label="Drop…" look=Look::Bare on_press=ask/>
+                    <Button label="Delete…" look=Look::Bare on_press=ask/>
                 </div>
                 {move || mine().then(|| self.confirm(id.get_value()))}
             </li>
@@ -114,7 +114,7 @@ impl Kept {
                 let id = id.clone();
                 async move {
                     rpc::keys::drop_key_file(self.browser.cluster(), id.clone()).await?;
-                    self.toasts.say("The file was dropped");
+                    self.toasts.say("File deleted");
                     let _ = self.dropping.try_set(None);
                     let _ = self.files.try_update(|files| {
                         if let Some(files) = files {
@@ -127,12 +127,12 @@ impl Kept {
         });
         let leave = Callback::new(move |()| self.dropping.set(None));
         view! {
-            <div class="note tone-risk" role="group" aria-label="Drop">
+            <div class="note tone-risk" role="group" aria-label="Confirm deletion">
                 <div>
-                    <p>"Drop it now? What it holds cannot be put back from here any more."</p>
+                    <p>"Delete this file? You will no longer be able to restore keys from it."</p>
                     <div class="form-actions">
-                        <Button label="Drop it" look=Look::Danger busy=self.task.busy on_press=go/>
-                        <Button label="Keep it" on_press=leave/>
+                        <Button label="Delete" look=Look::Danger busy=self.task.busy on_press=go/>
+                        <Button label="Cancel" on_press=leave/>
                     </div>
                 </div>
             </div>
@@ -143,10 +143,11 @@ impl Kept {
 
 fn list_words(files: Option<&[KeyFile]>, busy: bool) -> &'static str {
     match files {
-        None if busy => "Reading…",
+        None if busy => "Loading…",
         None => "",
-        Some([]) => "There are none. What you upload, and what is kept before keys are changed, stays here for 7 days.",
-        Some(_) => "Sealed, for this cluster alone, newest first. Uploaded ones make room for new ones, oldest first.",
+        Some([]) => "No saved files. Uploads, and copies of keys saved before a change, are kept here for 7 days.",
+        Some(_) => "Files for this cluster, stored encrypted, newest first. The oldest uploads are deleted when space is \
+         needed.",
     }
 }
 
@@ -192,7 +193,7 @@ mod tests {
 
     #[test]
     fn an_empty_list_says_what_would_be_in_it() {
-        assert!(list_words(Some(&[]), false).starts_with("There are none."));
-        assert_eq!((list_words(None, true), list_words(None, false)), ("Reading…", ""));
+        assert!(list_words(Some(&[]), false).starts_with("No saved files."));
+        assert_eq!((list_words(None, true), list_words(None, false)), ("Loading…", ""));
     }
 }

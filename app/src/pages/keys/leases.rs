@@ -135,7 +135,7 @@ fn panel(cluster: ClusterId, first: Result<LeasePage, Problem>) -> AnyView {
     let none = move || {
         let nothing = leased.place.with(|place| place.all == 0) && leased.task.problem.with(Option::is_none);
         nothing
-            .then(|| empty_state("No leases", "Keys with a lease go away by themselves when it ends.", ().into_any()))
+            .then(|| empty_state("No leases", "Keys attached to a lease are deleted when the lease expires.", ().into_any()))
     };
     let heading = move || leased.place.with(|place| format::counted(place.all, "lease"));
     let many = memo(move || leased.place.with(|place| place.is_one_of_many()));
@@ -143,7 +143,7 @@ fn panel(cluster: ClusterId, first: Result<LeasePage, Problem>) -> AnyView {
         <section class="panel" aria-label="Leases" node_ref=leased.panel>
             <div class="panel-head">
                 <h2>{move || heading()}</h2>
-                <div class="page-actions"><Button label="Read again" busy=leased.task.busy on_press=again/></div>
+                <div class="page-actions"><Button label="Refresh" busy=leased.task.busy on_press=again/></div>
             </div>
             <ProblemBox problem=leased.task.problem/>
             <div class="lease-tools">
@@ -174,7 +174,7 @@ fn pages(leased: Leased) -> AnyView {
     let forward = Callback::new(move |()| leased.read(leased.place.with_untracked(Place::forward)));
     let busy = leased.task.busy;
     view! {
-        <nav class="lease-pages" aria-label="Pages of leases">
+        <nav class="lease-pages" aria-label="Lease pages">
             <Button label="Previous" busy=busy disabled=first on_press=back/>
             <span class="muted" role="status">{move || words()}</span>
             <Button label="Next" busy=busy disabled=last on_press=forward/>
@@ -202,7 +202,7 @@ fn grant(leased: Leased) -> AnyView {
     view! {
         <form on:submit=submit>
             <div class="watch-tools">
-                <Field label="Seconds that a new lease lasts" name="ttl" value=seconds error=task.field("ttl")/>
+                <Field label="New lease TTL (seconds)" name="ttl" value=seconds error=task.field("ttl")/>
                 <Button label="Grant" submit=true busy=task.busy/>
             </div>
             <ProblemBox problem=task.general()/>
@@ -229,7 +229,7 @@ fn find(leased: Leased) -> AnyView {
     view! {
         <form on:submit=submit>
             <div class="watch-tools">
-                <Field label="Find a lease by its ID" name="lease" value=id mono=true error=task.field("lease")/>
+                <Field label="Lease ID" name="lease" value=id mono=true error=task.field("lease")/>
                 <Button label="Find" submit=true busy=task.busy/>
             </div>
             <ProblemBox problem=task.general()/>
@@ -248,7 +248,7 @@ pub(super) fn lease_id(text: &str) -> Result<LeaseId, Problem> {
 /// Seconds as they were typed.
 fn ttl(text: &str) -> Result<i64, Problem> {
     let seconds = text.trim().parse::<i64>().ok().filter(|seconds| (1..=TTL_MAX).contains(seconds));
-    seconds.ok_or_else(|| Problem::field("ttl", "Give a number of seconds from 1 to 9000000000"))
+    seconds.ok_or_else(|| Problem::field("ttl", "Enter a TTL from 1 to 9000000000 seconds"))
 }
 
 /// `27 s left of 30 s`.
@@ -256,8 +256,8 @@ fn left_words(asked: &Asked, now: Timestamp) -> String {
     let passed = i64::try_from(now.since(asked.at) / 1000).unwrap_or(i64::MAX);
     match asked.lease.ttl.saturating_sub(passed) {
         left if left > 0 => format!("{} left of {}", ttl_words(left), ttl_words(asked.lease.granted)),
-        _ if asked.lease.ttl > 0 => "ends now, unless it is kept alive".to_owned(),
-        _ => "has ended".to_owned(),
+        _ if asked.lease.ttl > 0 => "expires now unless renewed".to_owned(),
+        _ => "expired".to_owned(),
     }
 }
 
@@ -284,7 +284,7 @@ fn lease_view(leased: Leased, asked: &Asked, write: bool, delete: bool) -> AnyVi
         view! { <Button label=label look=Look::Bare busy=task.busy on_press=more/> }
     });
     let attached = known.map_or_else(
-        || "its keys are not known: etcd does not tell the console's user".to_owned(),
+        || "attached keys unknown: permission denied for the console's etcd user".to_owned(),
         |known| format!("{} attached", key_words(known)),
     );
     view! {
@@ -294,7 +294,7 @@ fn lease_view(leased: Leased, asked: &Asked, write: bool, delete: bool) -> AnyVi
                 <span>{move || left.get()}</span>
                 <span class="muted">{attached}</span>
                 <div class="form-actions">
-                    {write.then(|| view! { <Button label="Keep alive once" busy=task.busy on_press=alive/> })}
+                    {write.then(|| view! { <Button label="Renew" busy=task.busy on_press=alive/> })}
                     {delete.then(|| view! { <Button label="Revoke…" look=Look::Danger busy=task.busy on_press=end/> })}
                 </div>
             </div>
@@ -340,9 +340,9 @@ mod tests {
         let lease = Lease { id: LeaseId(7), ttl: 27, granted: 90, keys: Vec::new(), key_count: Some(0) };
         let mut asked = Asked { lease, at: Timestamp(10_000) };
         assert_eq!(left_words(&asked, Timestamp(12_500)), "25 s left of 1 min 30 s");
-        assert_eq!(left_words(&asked, Timestamp(99_000)), "ends now, unless it is kept alive");
+        assert_eq!(left_words(&asked, Timestamp(99_000)), "expires now unless renewed");
         asked.lease.ttl = -1;
-        assert_eq!(left_words(&asked, Timestamp(10_000)), "has ended");
+        assert_eq!(left_words(&asked, Timestamp(10_000)), "expired");
     }
 
     #[test]

@@ -71,14 +71,14 @@ impl Many {
         let entries: Vec<_> = [
             (snapshot.is_some(), "Restore to a cluster…", take),
             (may.read && snapshot.is_none(), "Watch changes", watch),
-            (self.may_watch(&Key::default()), "Watch changes of all keys", watch_all),
-            (may.read, "Scan sizes of values", scan),
+            (self.may_watch(&Key::default()), "Watch all keys", watch_all),
+            (may.read, "Scan value sizes", scan),
             (may.read, "Export…", opens(self.exporting)),
             (may.import, "Import…", go(routes::Many::Import)),
             (may.copy, "Copy to another cluster…", go(routes::Many::Copy)),
             (may.read, "Compare…", compare),
-            (may.delete, "Delete a folder…", go(routes::Many::Delete)),
-            (may.keep, "Kept files…", opens(self.keeping)),
+            (may.delete, "Delete by prefix…", go(routes::Many::Delete)),
+            (may.keep, "Saved files…", opens(self.keeping)),
         ]
         .into_iter()
         .filter_map(|(may, words, does)| may.then_some((words, does)))
@@ -87,8 +87,8 @@ impl Many {
             return ().into_any();
         }
         let about = Signal::derive(move || here.with(here_words));
-        let content = view! { <span>"Many keys"</span>{Icon::Down.view()} }.into_any();
-        menu("Many keys", ("button", content), about, entries)
+        let content = view! { <span>"Import / export"</span>{Icon::Down.view()} }.into_any();
+        menu("Import / export", ("button", content), about, entries)
     }
 
     /// Asks where the keys below a prefix of the snapshot go.
@@ -160,14 +160,14 @@ impl May {
 
 /// What the entries of the menu are about.
 fn here_words(here: &Key) -> String {
-    if here.is_empty() { "All keys".to_owned() } else { format!("Keys that start with {here}") }
+    if here.is_empty() { "All keys".to_owned() } else { format!("Keys with prefix {here}") }
 }
 
 fn keys_words(keys: Option<u64>) -> String {
     match keys {
-        None => "A folder: the keys whose names start so.".to_owned(),
-        Some(1) => "A folder with 1 key in it.".to_owned(),
-        Some(keys) => format!("A folder with {} keys in it.", format::count(keys)),
+        None => "Folder of all keys with this prefix.".to_owned(),
+        Some(1) => "Folder with 1 key.".to_owned(),
+        Some(keys) => format!("Folder with {} keys.", format::count(keys)),
     }
 }
 
@@ -178,8 +178,8 @@ mod tests {
     #[test]
     fn the_menu_says_what_it_is_about() {
         assert_eq!(here_words(&Key::default()), "All keys");
-        assert_eq!(here_words(&Key(b"/a\xff/".to_vec())), "Keys that start with /a\\xff/");
-        assert_eq!(keys_words(Some(1)), "A folder with 1 key in it.");
-        assert!(keys_words(None).starts_with("A folder"));
+        assert_eq!(here_words(&Key(b"/a\xff/".to_vec())), "Keys with prefix /a\\xff/");
+        assert_eq!(keys_words(Some(1)), "Folder with 1 key.");
+        assert!(keys_words(None).starts_with("Folder of all keys"));
     }
 }

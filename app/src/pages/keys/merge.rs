@@ -62,28 +62,28 @@ pub(super) fn merge(opened: Opened, draft: Draft, lost: Lost, task: Task) -> Any
         opened.draft.set(None);
         opened.browser.changed(&opened.name());
     });
-    let take = (!gone).then(|| view! { <Button label="Take theirs" on_press=take/> });
+    let take = (!gone).then(|| view! { <Button label="Keep their version" on_press=take/> });
     let unfit = memo(move || draft.text.with(|text| conflicts_left(text) > 0));
     let wrong = task.field("value");
     let anyway = move || if unfit.get() { None } else { anyway(draft, wrong, unchecked) };
-    let label = if gone { "Make it again".to_owned() } else { format!("Save over rev {}", format::count(revision.0)) };
+    let label = if gone { "Recreate key".to_owned() } else { format!("Overwrite rev {}", format::count(revision.0)) };
     view! {
         <div class="note tone-risk" role="alert">
             {Icon::Risk.view()}
             <div>
                 <p class="note-title">{lost_words(gone)}</p>
-                <p>"Nothing of yours was written. Put together below what is to be there, then save it."</p>
+                <p>"Your changes were not saved. Review the merged value below, then save it."</p>
             </div>
         </div>
         <div class="merge">
-            {pane("Mine", mine)}
-            {pane(if same { "Theirs" } else { "Theirs, in base64" }, theirs)}
-            {pane("Both began with", base)}
+            {pane("Your version", mine)}
+            {pane(if same { "Their version" } else { "Their version (base64)" }, theirs)}
+            {pane("Original", base)}
         </div>
         <ProblemBox problem=asking.problem/>
         {move || diff.get().map(|diff| view! {
             <details class="merge-diff">
-                <summary>"What they changed"</summary>
+                <summary>"Their changes"</summary>
                 {diff_view(&diff.lines)}
             </details>
         })}
@@ -145,8 +145,8 @@ fn both(opened: Opened, draft: Draft, query: MergeQuery) -> AnyView {
         asked.get().then(|| {
             view! {
                 <div class="form-actions">
-                    <Button label="Fill in both changes" look=Look::Bare on_press=with_both/>
-                    <Button label="Fill in mine only" look=Look::Bare on_press=with_mine/>
+                    <Button label="Use both changes" look=Look::Bare on_press=with_both/>
+                    <Button label="Use only my changes" look=Look::Bare on_press=with_mine/>
                 </div>
             }
             .boxed()
@@ -171,14 +171,15 @@ fn conflicts_left(text: &str) -> usize {
 /// What was filled in: both changes, with the conflicts that there were and those that are left, or mine only.
 fn merged_words(both: Option<(u32, usize)>) -> String {
     match both {
-        None => "Below is your text; their change is not in it.".to_owned(),
-        Some((0, _)) => "Below are both changes; they are not in conflict. Read it before you save it.".to_owned(),
-        Some((_, 0)) => "Below are both changes; no conflict is left.".to_owned(),
+        None => "The text below is your version, without their changes.".to_owned(),
+        Some((0, _)) => "Both changes were merged without conflicts. Review the result before you save.".to_owned(),
+        Some((_, 0)) => "Both changes were merged. All conflicts are resolved.".to_owned(),
         Some((_, left)) => {
-            let count = if left == 1 { "1 conflict is".to_owned() } else { format!("{left} conflicts are") };
+            let count = if left == 1 { "1 conflict remains".to_owned() } else { format!("{left} conflicts remain") };
             let (begin, end) = (Merged::BEGIN, Merged::END);
             format!(
-                "Below are both changes; {count} left. Keep what is right between “{begin}” and “{end}”, and delete the markers."
+                "Both changes were merged; {count}. Edit the text between “{begin}” and “{end}”, then delete \
+                 the markers."
             )
         }
     }
@@ -186,14 +187,14 @@ fn merged_words(both: Option<(u32, usize)>) -> String {
 
 fn lost_words(gone: bool) -> &'static str {
     if gone {
-        "Somebody deleted this key while you were editing it"
+        "This key was deleted while you were editing it"
     } else {
-        "Somebody else saved this key while you were editing it"
+        "This key was modified while you were editing it"
     }
 }
 
 fn pane(title: &'static str, text: String) -> AnyView {
-    let text = if text.is_empty() { "(nothing)".to_owned() } else { text };
+    let text = if text.is_empty() { "(empty)".to_owned() } else { text };
     view! {
         <section aria-label=title>
             <h3>{title}</h3>
@@ -210,7 +211,7 @@ mod tests {
     #[test]
     fn a_key_that_is_gone_is_not_called_changed() {
         assert!(lost_words(true).contains("deleted"));
-        assert!(lost_words(false).contains("saved"));
+        assert!(lost_words(false).contains("modified"));
     }
 
     #[test]
@@ -230,10 +231,10 @@ mod tests {
 
     #[test]
     fn what_was_filled_in_is_said_with_what_is_left_to_do() {
-        assert!(merged_words(None).contains("not in it"));
-        assert!(merged_words(Some((0, 0))).contains("not in conflict"));
-        assert!(merged_words(Some((2, 1))).contains("1 conflict is left"));
-        assert!(merged_words(Some((2, 2))).contains("2 conflicts are left"));
-        assert!(merged_words(Some((2, 0))).contains("no conflict is left"));
+        assert!(merged_words(None).contains("without their changes"));
+        assert!(merged_words(Some((0, 0))).contains("without conflicts"));
+        assert!(merged_words(Some((2, 1))).contains("1 conflict remains"));
+        assert!(merged_words(Some((2, 2))).contains("2 conflicts remain."));
+        assert!(merged_words(Some((2, 0))).contains("All conflicts are resolved"));
     }
 }

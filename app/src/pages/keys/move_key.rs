@@ -49,9 +49,9 @@ fn form(opened: Opened, open: RwSignal<bool>) -> AnyView {
     let cancel = Callback::new(move |()| open.set(false));
     view! {
         <form class="form" on:submit=submit>
-            <p>"From "<bdi><code>{shown}</code></bdi>". The lease goes along."</p>
+            <p>"Source: "<bdi><code>{shown}</code></bdi>". The new key uses the same lease."</p>
             <Field label="New name" name="to" value=name mono=true hint=KEY_HINT error=task.field("to")/>
-            <CheckBox label="Keep the old one, too" name="keep" value=keep disabled=Signal::stored(!delete)/>
+            <CheckBox label="Keep the original key" name="keep" value=keep disabled=Signal::stored(!delete)/>
             <ProblemBox problem=task.general()/>
             <div class="form-actions">
                 <Button label=label look=Look::Primary submit=true busy=task.busy/>
@@ -70,9 +70,9 @@ fn go(opened: Opened, asked: MoveKey, open: RwSignal<bool>, task: Task) {
             let answer = rpc::keys::move_key(opened.browser.cluster(), asked).await?;
             if answer.outcome == EditOutcome::Lost {
                 let problem =
-                    Problem::new(ProblemKind::Conflict, "The new name is taken, or the key was changed meanwhile");
+                    Problem::new(ProblemKind::Conflict, "The new key already exists, or the original key was modified");
                 return Err(problem
-                    .with_detail("Nothing was written. Read the key again, or give another name.")
+                    .with_detail("Nothing was written. Refresh the key, or enter a different name.")
                     .into());
             }
             let browser = opened.browser;

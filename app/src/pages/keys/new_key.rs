@@ -24,21 +24,21 @@ use quorate_domain::{
 
 /// What a person has to know to type a key.
 pub(crate) const KEY_HINT: &str =
-    "Text as it is. A backslash is written \\\\, a line end \\n, any other byte as \\x and two hexadecimal digits.";
+    "Plain text. Escape a backslash as \\\\, a newline as \\n and any other byte as \\xHH.";
 
 /// A key as it was typed, or what is wrong with it.
 pub(super) fn typed_key(field: &'static str, text: &str) -> Result<Key, Problem> {
     let key = typed_prefix(field, text)?;
-    if key.is_empty() { Err(Problem::field(field, "Give the key a name")) } else { Ok(key) }
+    if key.is_empty() { Err(Problem::field(field, "Enter a key")) } else { Ok(key) }
 }
 
 /// What keys start with, as it was typed; may be empty.
 pub(crate) fn typed_prefix(field: &'static str, text: &str) -> Result<Key, Problem> {
-    let key: Key = text.parse().map_err(|error| Problem::field(field, format!("This is no key: {error}")))?;
+    let key: Key = text.parse().map_err(|error| Problem::field(field, format!("Invalid key: {error}")))?;
     match key.as_bytes().len() {
         length if length > KEY_MAX => Err(Problem::field(
             field,
-            format!("{length} bytes are too long: the console writes keys of up to {KEY_MAX}"),
+            format!("The key is too long: {length} bytes (maximum {KEY_MAX})"),
         )),
         _ => Ok(key),
     }
@@ -90,14 +90,14 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
             .then(|| view! { <Button label="Save anyway" busy=task.busy on_press=anyway/> })
     };
     let size = memo(move || value.with(|value| size_words(value, encoding.get())));
-    let checks = [("any", "Nothing"), ("json", "JSON"), ("yaml", "YAML")];
+    let checks = [("any", "None"), ("json", "JSON"), ("yaml", "YAML")];
     let checks = checks.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
-    let givens = [("text", "Text, as it is"), ("base64", "Base64, for any bytes")];
+    let givens = [("text", "Text"), ("base64", "Base64 (binary data)")];
     let givens = givens.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
     let checked = move || {
         let checks = checks.clone();
         (encoding.get() == Encoding::Text)
-            .then(|| view! { <Select label="Check that it is" name="new_syntax" value=syntax options=checks/> })
+            .then(|| view! { <Select label="Validation" name="new_syntax" value=syntax options=checks/> })
     };
     let cancel = Callback::new(move |()| open.set(false));
     view! {
@@ -105,9 +105,9 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
             <Field label="Key" name="new_key" value=name mono=true hint=KEY_HINT error=task.field("key")/>
             <TextArea label="Value" name="new_value" value=value error=wrong/>
             <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large)>{move || size.with(|(words, _)| words.clone())}</p>
-            <Select label="The value is given as" name="new_encoding" value=given options=givens/>
+            <Select label="Encoding" name="new_encoding" value=given options=givens/>
             {move || checked()}
-            <Field label="Lease (may stay empty)" name="new_lease" value=lease mono=true error=task.field("lease_id")/>
+            <Field label="Lease ID (optional)" name="new_lease" value=lease mono=true error=task.field("lease_id")/>
             <ProblemBox problem=task.general()/>
             <div class="form-actions">
                 <Button label="Create" look=Look::Primary submit=true busy=task.busy/>
@@ -130,9 +130,9 @@ fn create(browser: Browser, put: PutKey, open: RwSignal<bool>, task: Task) {
             let key = put.key.clone();
             let answer = rpc::keys::put_key(browser.cluster(), put).await?;
             if answer.outcome == EditOutcome::Lost {
-                let problem = Problem::new(ProblemKind::Conflict, "There is such a key already");
+                let problem = Problem::new(ProblemKind::Conflict, "The key already exists");
                 return Err(problem
-                    .with_detail("Nothing was written. Open it to change it, or give another name.")
+                    .with_detail("Nothing was written. Open the key to edit it, or enter a different name.")
                     .into());
             }
             let words = format!("Created {key}. {}", answer.note).trim().to_owned();
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(typed_key("key", "a\\x00\\n"), Ok(Key(b"a\0\n".to_vec())));
         let wrong = |text: &str| typed_key("to", text).expect_err("wrong").fields[0].clone();
         assert_eq!(wrong("").field, "to");
-        assert!(wrong("a\\q").message.contains("backslash after 1 bytes"));
+        assert!(wrong("a\\q").message.contains("invalid escape sequence at byte offset 1"));
         assert!(wrong(&"x".repeat(KEY_MAX + 1)).message.contains("too long"));
         assert!(typed_key("key", &"x".repeat(KEY_MAX)).is_ok());
     }

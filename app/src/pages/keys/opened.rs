@@ -70,12 +70,12 @@ fn page(snapshot: &Snapshot, place: Place) -> AnyView {
             .into_any()
         }
     };
-    let (title, name) = (format!("Keys of {}", snapshot.name), snapshot.name.clone());
-    let back = link_button(Look::Plain, routes::snapshot(&snapshot.id), "About this snapshot");
+    let (title, name) = (format!("Keys in {}", snapshot.name), snapshot.name.clone());
+    let back = link_button(Look::Plain, routes::snapshot(&snapshot.id), "Snapshot details");
     view! {
         {tab_title(move || title.clone())}
         <header class="page-head">
-            <h1 class="snapshot-name">"Keys of "<bdi>{name}</bdi></h1>
+            <h1 class="snapshot-name">"Keys in "<bdi>{name}</bdi></h1>
             <div class="page-actions">{back}</div>
         </header>
         {about(snapshot)}
@@ -91,7 +91,7 @@ fn about(snapshot: &Snapshot) -> AnyView {
         None => snapshot.cluster_name.clone().into_any(),
     };
     let revision = snapshot.revision.map(|revision| format!(" · rev {}", format::count(revision.0)));
-    view! { <p class="muted snapshot-of">"of "{of}" · taken "{time::ago(snapshot.at)}{revision}</p> }.boxed()
+    view! { <p class="muted snapshot-of">"Snapshot of "{of}" · taken "{time::ago(snapshot.at)}{revision}</p> }.boxed()
 }
 
 /// What is shown and until when, or that it is not there any more.
@@ -115,9 +115,9 @@ fn banner(opened: &OpenedSnapshot, closed: RwSignal<bool>, again: Callback<()>) 
                 <div class="note tone-risk">
                     {Icon::Risk.view()}
                     <div>
-                        <p class="note-title">"It was closed"</p>
-                        <p>"Somebody closed it, or the console was started anew. What you see below is not read any more."</p>
-                        <Button label="Open it again" on_press=again/>
+                        <p class="note-title">"Snapshot closed"</p>
+                        <p>"A user closed the snapshot, or the console restarted. Reopen it to continue browsing."</p>
+                        <Button label="Reopen snapshot" on_press=again/>
                     </div>
                 </div>
             }
@@ -127,9 +127,9 @@ fn banner(opened: &OpenedSnapshot, closed: RwSignal<bool>, again: Callback<()>) 
                 <div class="note tone-info">
                     {Icon::Info.view()}
                     <div>
-                        <p class="note-title">"You look into a snapshot, not into the cluster"</p>
-                        <p>"Its keys are as they were then, and nobody can change them. It stays open while this page is, and ten minutes more."</p>
-                        <Button label="Close it now" busy=task.busy on_press=close/>
+                        <p class="note-title">"You are viewing a snapshot, not the live cluster"</p>
+                        <p>"The keys are read-only. The snapshot closes ten minutes after you leave this page."</p>
+                        <Button label="Close snapshot" busy=task.busy on_press=close/>
                         <ProblemBox problem=task.problem/>
                     </div>
                 </div>

@@ -92,7 +92,7 @@ impl Held {
             Some((rights, cluster)) if about_keys(action) && rights.ruled_in(cluster) => {
                 rule_words(action, &rights.prefixes(action, cluster).unwrap_or_default())
             }
-            _ => "Your role does not allow this here".to_owned(),
+            _ => "Your role does not allow this action in this cluster".to_owned(),
         }
     }
 }
@@ -102,15 +102,17 @@ fn rule_words(action: Action, prefixes: &[Key]) -> String {
         Action::ReadValues => "read values",
         Action::WriteKeys => "write keys",
         Action::DeleteKeys => "delete keys",
-        _ => "see keys",
+        _ => "list keys",
     };
     let mut named: Vec<String> = prefixes.iter().take(NAMED).map(Key::to_string).collect();
-    if let more @ 1.. = prefixes.len().saturating_sub(NAMED) {
-        named.push(format!("{more} more prefixes"));
+    match prefixes.len().saturating_sub(NAMED) {
+        0 => {}
+        1 => named.push("1 more prefix".to_owned()),
+        more => named.push(format!("{more} more prefixes")),
     }
     match named.as_slice() {
-        [] => format!("Your rules do not let you {doing} in this cluster"),
-        named => format!("In this cluster your rules let you {doing} below {} only", named.join(", ")),
+        [] => format!("Your key rules do not allow you to {doing} in this cluster"),
+        named => format!("In this cluster, your key rules allow you to {doing} only under {}", named.join(", ")),
     }
 }
 
@@ -146,11 +148,11 @@ mod tests {
     #[test]
     fn a_refusal_says_what_would_do() {
         let told = held(Role::Operator, &["/app/"]).allowed(Action::WriteKeys);
-        assert_eq!(told, "In this cluster your rules let you write keys below /app/ only");
+        assert_eq!(told, "In this cluster, your key rules allow you to write keys only under /app/");
         assert!(held(Role::Viewer, &[]).allowed(Action::ReadValues).starts_with("Your role"));
         let many: Vec<Key> = (0..7).map(|n| Key::raw(&format!("/{n}"))).collect();
-        assert!(rule_words(Action::ViewKeys, &many).ends_with("/4, 2 more prefixes only"));
-        assert!(rule_words(Action::DeleteKeys, &[]).contains("do not let you delete"));
+        assert!(rule_words(Action::ViewKeys, &many).ends_with("/4, 2 more prefixes"));
+        assert!(rule_words(Action::DeleteKeys, &[]).contains("do not allow you to delete"));
     }
 
     #[test]

@@ -216,10 +216,10 @@ fn row_view(list: &'static str, drawn: &Drawn, press: Callback<usize>) -> AnyVie
 fn content(row: &Row) -> AnyView {
     match &row.what {
         What::More => view! { <span class="muted">"More…"</span> }.boxed(),
-        What::Busy => view! { <span class="muted">"Reading…"</span> }.boxed(),
+        What::Busy => view! { <span class="muted">"Loading…"</span> }.boxed(),
         What::Nothing => view! { <span class="muted">"No keys"</span> }.boxed(),
         What::Failed(why) => {
-            let words = format!("{why}. Press to try again");
+            let words = format!("{why}. Select to retry");
             view! { <span class="key-failed tone-bad">{Icon::Bad.view()}<span>{words}</span></span> }.boxed()
         }
         What::Folder(_) | What::Key => entry(row),

@@ -217,7 +217,7 @@ impl Search {
             .map(|way| view! { <option value=way.as_str() selected=way == Match::Substring>{way.as_str()}</option> })
             .collect_view();
         let values = self.browser.rights.values.then(|| {
-            view! { <CheckBox label="In values" name="in_values" value=self.in_values/> }
+            view! { <CheckBox label="Search values" name="in_values" value=self.in_values/> }
         });
         Effect::new(move |_| {
             let here = self.browser.here();
@@ -250,7 +250,7 @@ impl Search {
                             self.typed_on();
                         }
                     />
-                    <select node_ref=choice_ref(self.how) name="how" aria-label="How the pattern is meant" on:change=move |event| self.how.set(event_target_value(&event))>
+                    <select node_ref=choice_ref(self.how) name="how" aria-label="Match mode" on:change=move |event| self.how.set(event_target_value(&event))>
                         {ways}
                     </select>
                     <Button label="Search" submit=true busy=self.busy/>
@@ -269,7 +269,7 @@ impl Search {
 
     fn filters(self) -> AnyView {
         let ages = [
-            ("", "At any time"),
+            ("", "Any time"),
             ("5", "In the last 5 min"),
             ("60", "In the last hour"),
             ("1440", "In the last 24 h"),
@@ -277,15 +277,15 @@ impl Search {
         ];
         let ages = ages.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
         let since = memo(move || self.browser.index.with(|index| index.since.map(Timestamp::to_utc_text)));
-        let since = move || since.get().map(|since| format!("When keys changed is known since {since}."));
+        let since = move || since.get().map(|since| format!("Modification times are tracked from {since}."));
         view! {
             <details class="keys-filters">
                 <summary>"Filters"</summary>
                 <div class="form-grid">
-                    <Select label="Changed" name="changed" value=self.changed options=ages/>
-                    <Field label="Of the lease" name="search_lease" value=self.lease mono=true error=self.task.field("lease")/>
-                    <Field label="Values of at least, in bytes" name="min_size" value=self.least error=self.task.field("min_size") hint="Where sizes were scanned"/>
-                    <Field label="Values of at most, in bytes" name="max_size" value=self.most error=self.task.field("max_size")/>
+                    <Select label="Modified" name="changed" value=self.changed options=ages/>
+                    <Field label="Lease ID" name="search_lease" value=self.lease mono=true error=self.task.field("lease")/>
+                    <Field label="Minimum value size (bytes)" name="min_size" value=self.least error=self.task.field("min_size") hint="Applies to keys with a scanned size"/>
+                    <Field label="Maximum value size (bytes)" name="max_size" value=self.most error=self.task.field("max_size")/>
                 </div>
                 <p class="muted">{move || since()}</p>
             </details>
@@ -333,7 +333,7 @@ impl Search {
         let more = Callback::new(move |()| self.go_on());
         let button = move || match (self.busy.get(), rest.get()) {
             (true, _) => view! { <Button label="Stop" look=Look::Bare on_press=stop/> }.into_any(),
-            (false, true) => view! { <Button label="Go on" look=Look::Bare on_press=more/> }.into_any(),
+            (false, true) => view! { <Button label="Continue" look=Look::Bare on_press=more/> }.into_any(),
             (false, false) => ().into_any(),
         };
         let some = memo(move || count.get() > 0);

@@ -21,12 +21,12 @@ use quorate_domain::{
     problem::FieldError,
 };
 
-const MASKED_HINT: &str = "One a line. Values below are shown only after Reveal, which the audit trail notes. A backslash is \
-    written \\\\, a byte that is no text \\x and two hexadecimal digits.";
+const MASKED_HINT: &str = "One prefix per line. Values are hidden until revealed, which is recorded in the audit log. Escape a backslash \
+ as \\\\ and a non-text byte as \\xHH.";
 
 /// The dialog.
 pub(super) fn dialog(browser: Browser, open: RwSignal<bool>) -> AnyView {
-    view! { <Dialog open=open title="Settings of keys">{move || content(browser, open)}</Dialog> }.boxed()
+    view! { <Dialog open=open title="Key settings">{move || content(browser, open)}</Dialog> }.boxed()
 }
 
 fn content(browser: Browser, open: RwSignal<bool>) -> AnyView {
@@ -38,7 +38,7 @@ fn content(browser: Browser, open: RwSignal<bool>) -> AnyView {
         Ok(())
     });
     view! {
-        <p class="muted" role="status">{move || reading.busy.get().then_some("Reading…")}</p>
+        <p class="muted" role="status">{move || reading.busy.get().then_some("Loading…")}</p>
         <ProblemBox problem=reading.problem/>
         {move || kept.get().map(|settings| form(browser, &settings, open))}
     }
@@ -81,7 +81,7 @@ impl Typed {
         for (at, line) in self.masked.lines().enumerate().filter(|(_, line)| !line.is_empty()) {
             prefixes.push(line.parse().map_err(|error| FieldError {
                 field: "masked".into(),
-                message: format!("Line {} is no prefix: {error}", at + 1),
+                message: format!("Line {} is not a valid prefix: {error}", at + 1),
             })?);
         }
         Ok(prefixes)
@@ -90,7 +90,7 @@ impl Typed {
     fn undo_hours(&self) -> Result<u32, FieldError> {
         self.hours.trim().parse().map_err(|_| FieldError {
             field: "undo_hours".into(),
-            message: format!("Give a whole number of hours, from 1 to {UNDO_HOURS_MAX}"),
+            message: format!("Enter a whole number of hours from 1 to {UNDO_HOURS_MAX}"),
         })
     }
 }
@@ -116,7 +116,7 @@ fn form(browser: Browser, settings: &KeySettings, open: RwSignal<bool>) -> AnyVi
             let settings = settings.clone();
             async move {
                 rpc::keys::set_key_settings(browser.cluster(), settings).await?;
-                toasts.say("The settings were saved");
+                toasts.say("Settings saved");
                 let _ = open.try_set(false);
                 // What is shown may be masked from now on, or no more.
                 let _ = browser.changes.try_update(|n| *n += 1);
@@ -136,12 +136,12 @@ fn form(browser: Browser, settings: &KeySettings, open: RwSignal<bool>) -> AnyVi
                 error=task.field("masked")
             />
             <CheckBox label="Mask all values" name="mask_all" value=all/>
-            <CheckBox label="Hash keys in the audit trail" name="hash_in_audit" value=hash/>
+            <CheckBox label="Hash keys in the audit log" name="hash_in_audit" value=hash/>
             <Field
-                label="Hours that changes can be taken back"
+                label="Undo retention (hours)"
                 name="undo_hours"
                 value=hours
-                hint="1 to 720, for changes from now on. Earlier ones stay for as long as they were to stay."
+                hint="1 to 720. Applies to future changes only."
                 error=task.field("undo_hours")
             />
             <ProblemBox problem=task.general()/>

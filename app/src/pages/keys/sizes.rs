@@ -84,15 +84,15 @@ impl Scan {
         let (busy, rest) = (self.task.busy, memo(move || self.next.with(Option::is_some)));
         let told = move || match (busy.get() || rest.get(), self.browser.index.with(|index| index.sizes_at)) {
             (true, _) => self.folder.with(|folder| measured(folder, &self.reading.get(), busy.get())).into_any(),
-            (false, Some(at)) => view! { "Sizes as seen "{time::ago(at)} }.into_any(),
-            (false, None) => "Not all sizes are known yet".into_any(),
+            (false, Some(at)) => view! { "Sizes scanned "{time::ago(at)} }.into_any(),
+            (false, None) => "Some sizes have not been scanned".into_any(),
         };
         let start = Callback::new(move |()| self.begin(Key::default()));
         let go_on = Callback::new(move |()| self.go_on());
         let stop = Callback::new(move |()| self.stopped.set(true));
         let button = move || match (busy.get(), rest.get()) {
             (true, _) => view! { <Button label="Stop" look=Look::Bare on_press=stop/> }.into_any(),
-            (false, true) => view! { <Button label="Go on" look=Look::Bare on_press=go_on/> }.into_any(),
+            (false, true) => view! { <Button label="Continue" look=Look::Bare on_press=go_on/> }.into_any(),
             (false, false) => view! { <Button label="Scan sizes" look=Look::Bare on_press=start/> }.into_any(),
         };
         view! {
@@ -109,8 +109,8 @@ impl Scan {
 /// `Measured 12 000 of 1 002 341 keys, 48 MiB read, in /app/`.
 fn measured(folder: &Key, reading: &Reading, busy: bool) -> String {
     let place = if folder.is_empty() { String::new() } else { format!(", in {folder}") };
-    let rest = if busy { "" } else { " · not finished" };
-    format!("Measured {}{place}{rest}", reading.words())
+    let rest = if busy { "" } else { " · incomplete" };
+    format!("Scanned {}{place}{rest}", reading.words())
 }
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn a_scan_says_how_far_it_is_and_where() {
         let reading = Reading::default();
-        assert_eq!(measured(&Key::default(), &reading, true), "Measured 0 keys");
-        assert_eq!(measured(&Key::raw("/app/"), &reading, false), "Measured 0 keys, in /app/ · not finished");
+        assert_eq!(measured(&Key::default(), &reading, true), "Scanned 0 keys");
+        assert_eq!(measured(&Key::raw("/app/"), &reading, false), "Scanned 0 keys, in /app/ · incomplete");
     }
 }

@@ -33,8 +33,8 @@ pub(super) fn dialog(taking: RwSignal<Option<(Key, bool)>>, opened: OpenedSnapsh
 fn what(key: &Key, exact: bool) -> String {
     match (exact, key.is_empty()) {
         (true, _) => format!("The key {key}"),
-        (false, true) => "All keys of the snapshot".to_owned(),
-        (false, false) => format!("All keys that start with {key}"),
+        (false, true) => "All keys in the snapshot".to_owned(),
+        (false, false) => format!("All keys with prefix {key}"),
     }
 }
 
@@ -58,7 +58,8 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         }
     });
     let words = format!(
-        "{}, as they were at revision {} of {}. The next page shows what that changes there; nothing is written before you start it.",
+        "{} will be restored from revision {} of {}. The next page previews the changes. Nothing is written \
+         until you start the import.",
         what(&key, exact),
         format::count(opened.revision.unwrap_or_default().0),
         opened.name
@@ -69,7 +70,7 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         task.run(move || {
             let (id, prefix) = (id.clone(), key.clone());
             async move {
-                let wrong = || FieldError { field: "cluster".into(), message: "Choose a cluster".into() };
+                let wrong = || FieldError { field: "cluster".into(), message: "Select a cluster".into() };
                 let cluster: ClusterId = to.get_untracked().parse().map_err(|_| Problem::invalid(vec![wrong()]))?;
                 let file =
                     rpc::opened::keys_from_snapshot(id, TakeKeys { cluster: cluster.clone(), prefix, exact }).await?;
@@ -80,11 +81,11 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         });
     });
     let choice = move || match targets.get() {
-        None => reading.busy.get().then(|| view! { <p class="muted" aria-busy="true">"Reading…"</p> }.boxed()),
+        None => reading.busy.get().then(|| view! { <p class="muted" aria-busy="true">"Loading…"</p> }.boxed()),
         Some(all) if all.is_empty() => Some(nowhere()),
         Some(all) => {
             let options = all.into_iter().map(|(id, name)| (id.to_string(), name)).collect::<Vec<_>>();
-            Some(view! { <Select label="Cluster" name="cluster" value=to options=options error=task.field("cluster") hint="Clusters whose keys you may write."/> }.into_any())
+            Some(view! { <Select label="Cluster" name="cluster" value=to options=options error=task.field("cluster") hint="Clusters where you have permission to write keys."/> }.into_any())
         }
     };
     let none = Signal::derive(move || to.with(String::is_empty));
@@ -95,8 +96,8 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         <ProblemBox problem=reading.problem/>
         <ProblemBox problem=task.general()/>
         <div class="form-actions">
-            <Button label="Go on to the import" look=Look::Primary busy=task.busy disabled=none on_press=go/>
-            <Button label="Not now" on_press=close/>
+            <Button label="Continue to import" look=Look::Primary busy=task.busy disabled=none on_press=go/>
+            <Button label="Cancel" on_press=close/>
         </div>
     }
     .into_any()
@@ -104,8 +105,8 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
 
 fn nowhere() -> AnyView {
     view! {
-        <p>"There is no cluster whose keys you may write."</p>
-        {link_button(Look::Plain, routes::FLEET, "To the clusters")}
+        <p>"You do not have permission to write keys in any cluster."</p>
+        {link_button(Look::Plain, routes::FLEET, "View clusters")}
     }
     .into_any()
 }
@@ -117,8 +118,8 @@ mod tests {
     #[test]
     fn what_is_brought_is_said_and_its_own_cluster_is_proposed() {
         assert_eq!(what(&Key::raw("/a"), true), "The key /a");
-        assert_eq!(what(&Key::raw("/a/"), false), "All keys that start with /a/");
-        assert_eq!(what(&Key::default(), false), "All keys of the snapshot");
+        assert_eq!(what(&Key::raw("/a/"), false), "All keys with prefix /a/");
+        assert_eq!(what(&Key::default(), false), "All keys in the snapshot");
         let id = |n| ClusterId::from_random([n; 10]);
         let targets = [(id(1), "a".to_owned()), (id(2), "b".to_owned())];
         assert_eq!(proposed(Some(&id(2)), &targets), id(2).to_string());

@@ -19,7 +19,7 @@ use quorate_domain::{Action, keys::KeyUndo};
 
 /// The dialog.
 pub(super) fn dialog(browser: Browser, open: RwSignal<bool>) -> AnyView {
-    view! { <Dialog open=open title="Undo bin">{move || content(browser, open)}</Dialog> }.boxed()
+    view! { <Dialog open=open title="Undo history">{move || content(browser, open)}</Dialog> }.boxed()
 }
 
 fn content(browser: Browser, open: RwSignal<bool>) -> AnyView {
@@ -32,9 +32,9 @@ fn content(browser: Browser, open: RwSignal<bool>) -> AnyView {
     });
     let words = move || {
         undos.with(|undos| match undos {
-            None => "Reading…",
-            Some(undos) if undos.is_empty() => "Nothing was overwritten or deleted through this console lately.",
-            Some(_) => "What was overwritten or deleted through this console, newest first.",
+            None => "Loading…",
+            Some(undos) if undos.is_empty() => "No keys were recently overwritten or deleted through this console.",
+            Some(_) => "Keys overwritten or deleted through this console, newest first.",
         })
     };
     let back = Callback::new(move |undo: KeyUndo| {
@@ -73,13 +73,13 @@ fn line(undo: &KeyUndo, task: Task, back: Option<Callback<KeyUndo>>) -> AnyView 
         let press = Callback::new(move |()| {
             back.try_run(taken.clone());
         });
-        view! { <Button label="Put back" look=Look::Bare busy=task.busy on_press=press/> }
+        view! { <Button label="Undo" look=Look::Bare busy=task.busy on_press=press/> }
     });
     view! {
         <li class="undo">
             <div>
                 <p><bdi><code>{key}</code></bdi></p>
-                <p class="muted">{words}" "{time::ago(at)}<span class="sr-only">", kept until "{until.to_utc_text()}</span></p>
+                <p class="muted">{words}" "{time::ago(at)}<span class="sr-only">", expires "{until.to_utc_text()}</span></p>
             </div>
             {back}
         </li>

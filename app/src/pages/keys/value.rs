@@ -44,8 +44,8 @@ pub(super) fn mask(opened: Opened) -> AnyView {
         <div class="note tone-info">
             {Icon::Info.view()}
             <div>
-                <p class="note-title">"Masked: secrets lie here"</p>
-                <p>"Nothing of it is shown before you ask. Revealing it is noted in the audit trail, with your name and the key."</p>
+                <p class="note-title">"This value is masked"</p>
+                <p>"It may contain secrets. Revealing it is recorded in the audit log with your name and the key."</p>
                 <Button label="Reveal" busy=opened.task.busy on_press=reveal/>
             </div>
         </div>
@@ -64,7 +64,7 @@ fn bare(opened: Opened) -> AnyView {
     let file = routes::value_file(&opened.browser.cluster(), &opened.name(), opened.reveal.get_untracked());
     view! {
         <div class="value-head">
-            <div class="value-forms" role="group" aria-label="Shown as">{move || buttons()}</div>
+            <div class="value-forms" role="group" aria-label="Display format">{move || buttons()}</div>
             <a class=Look::Bare.class() href=file download="">"Download"</a>
         </div>
         {move || cut()}
@@ -89,7 +89,7 @@ fn form_button(opened: Opened, form: Form, now: bool) -> AnyView {
 /// Why not all of it is there; none when it is.
 fn cut_words(view: &ValueView) -> Option<String> {
     let size = view.meta.size.map_or(0, |size| size.0);
-    view.cut.then(|| format!("Only the beginning of {} is shown.", format::bytes(size)))
+    view.cut.then(|| format!("Value truncated. Full size: {}.", format::bytes(size)))
 }
 
 fn cut_note(opened: Opened, words: String) -> AnyView {
@@ -98,7 +98,7 @@ fn cut_note(opened: Opened, words: String) -> AnyView {
         opened.read();
     });
     let more = (!opened.all.get()).then(|| view! { <Button label="Load all" busy=opened.task.busy on_press=load/> });
-    let rest = opened.all.get().then_some(" The rest is in the download.");
+    let rest = opened.all.get().then_some(" Download the value to see all of it.");
     view! {
         <div class="note tone-info">
             {Icon::Info.view()}
@@ -111,7 +111,7 @@ fn cut_note(opened: Opened, words: String) -> AnyView {
 fn content(view: &ValueView) -> AnyView {
     let size = view.meta.size.map_or(0, |size| size.0);
     if size == 0 && view.text.is_empty() && view.tree.is_empty() {
-        return view! { <p class="muted">"Empty: the key is there, with no bytes in it."</p> }.boxed();
+        return view! { <p class="muted">"The value is empty (0 bytes)."</p> }.boxed();
     }
     match view.form {
         Form::Tree => tree(view.tree.clone()),
@@ -143,7 +143,7 @@ fn tree(lines: Vec<TreeLine>) -> AnyView {
     };
     let cut = move || {
         let more = shown.with(Vec::len).saturating_sub(LINES);
-        (more > 0).then(|| format!("{} more: close branches, or choose JSON.", format::plural(more, "line")))
+        (more > 0).then(|| format!("{} not shown. Collapse some nodes, or switch to JSON.", format::plural(more, "line")))
     };
     view! {
         <ul class="value json-tree" aria-label="Value">
@@ -200,6 +200,6 @@ mod tests {
         let mut view = sample::key_value("/a", "x");
         assert_eq!(cut_words(&view), None);
         (view.cut, view.meta.size) = (true, Some(Wide(1 << 20)));
-        assert_eq!(cut_words(&view).as_deref(), Some("Only the beginning of 1 MiB is shown."));
+        assert_eq!(cut_words(&view).as_deref(), Some("Value truncated. Full size: 1 MiB."));
     }
 }

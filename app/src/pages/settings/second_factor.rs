@@ -45,8 +45,8 @@ pub(super) fn panel() -> AnyView {
         session: Session::get(),
     };
     view! {
-        <section class="panel panel-narrow" aria-label="Second factor">
-            <h2>"Second factor"</h2>
+        <section class="panel panel-narrow" aria-label="Two-factor authentication">
+            <h2>"Two-factor authentication"</h2>
             {load(data, move |state| doing.view(state))}
         </section>
     }
@@ -85,30 +85,30 @@ impl Doing {
         });
         let Some(since) = state.since else {
             return view! {
-                <p>"With one, a code from an app is asked for beside your password."</p>
+                <p>"Require a code from an authenticator app in addition to your password."</p>
                 <ProblemBox problem=self.task.problem/>
                 <div class="form-actions"><Button label="Set up…" look=Look::Primary busy=self.task.busy on_press=begin/></div>
             }
             .boxed();
         };
         let remove = if state.required {
-            view! { <p class="muted">"This console asks you for one. To move to another device, let an admin reset it."</p> }
+            view! { <p class="muted">"Two-factor authentication is required for your account. To change devices, ask an admin to reset it."</p> }
                 .boxed()
         } else {
             let ask = Callback::new(move |()| self.removing.set(true));
-            view! { <Button label="Remove…" look=Look::Danger on_press=ask/> }.into_any()
+            view! { <Button label="Disable…" look=Look::Danger on_press=ask/> }.into_any()
         };
         let left = format::plural(state.recovery_codes as usize, "recovery code");
         let yes = Callback::new(move |()| self.remove());
         view! {
-            <p>"It is on since "{since.to_utc_text()}". "{left}" left."</p>
+            <p>"Enabled since "{since.to_utc_text()}". "{left}" left."</p>
             <ProblemBox problem=self.task.problem/>
             <div class="form-actions">
-                <Button label="New recovery codes" busy=self.task.busy on_press=renew/>
+                <Button label="Regenerate recovery codes" busy=self.task.busy on_press=renew/>
                 {remove}
             </div>
-            <Sure open=self.removing title="Remove the second factor?" yes="Remove it" task=self.task on_yes=yes>
-                <p>"From then on your password alone logs in. The recovery codes are worth nothing any more."</p>
+            <Sure open=self.removing title="Disable two-factor authentication?" yes="Disable" task=self.task on_yes=yes>
+                <p>"You will log in with your password only. Your recovery codes will stop working."</p>
             </Sure>
         }
         .boxed()
@@ -123,7 +123,7 @@ impl Doing {
                 self.made.set(None);
                 self.code.set(String::new());
                 self.session.set_second_factor(true);
-                self.toasts.say("The second factor is on; below you can end sessions that were begun without it");
+                self.toasts.say("Two-factor authentication enabled. You can end your earlier sessions below.");
                 Ok(())
             }
         });
@@ -134,7 +134,7 @@ impl Doing {
             rpc::account::remove_second_factor().await?;
             self.removing.set(false);
             self.session.set_second_factor(false);
-            self.toasts.say("The second factor is off; below you can end your other sessions");
+            self.toasts.say("Two-factor authentication disabled. You can end your other sessions below.");
             self.again.try_run(());
             Ok(())
         });

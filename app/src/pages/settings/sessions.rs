@@ -17,8 +17,8 @@ use quorate_domain::{SessionId, users::SessionSummary};
 
 const COLUMNS: [Column; 5] = [
     Column::text("Browser"),
-    Column::text("From"),
-    Column::text("Since"),
+    Column::text("Source"),
+    Column::text("Started"),
     Column::text("Last used"),
     Column::actions(),
 ];
@@ -26,17 +26,17 @@ const COLUMNS: [Column; 5] = [
 const EVERYBODYS: [Column; 6] = [
     Column::text("User"),
     Column::text("Browser"),
-    Column::text("From"),
-    Column::text("Since"),
+    Column::text("Source"),
+    Column::text("Started"),
     Column::text("Last used"),
     Column::actions(),
 ];
 
 fn row(session: &SessionSummary) -> Row {
     let end = if session.this {
-        Cell::Badge { tone: Tone::Info, text: "this one".into() }
+        Cell::Badge { tone: Tone::Info, text: "current".into() }
     } else {
-        Cell::Actions(vec![RowAction { id: "end", label: "End" }])
+        Cell::Actions(vec![RowAction { id: "end", label: "End session" }])
     };
     Row {
         key: session.id.to_string(),
@@ -66,7 +66,7 @@ pub(crate) fn everybodys(all: Vec<SessionSummary>, again: Callback<()>) -> AnyVi
             let SessionSummary { id, user, name, .. } = chosen.clone();
             async move {
                 rpc::users::end_session(user, Some(id)).await?;
-                toasts.say(format!("A session of {name} was ended"));
+                toasts.say(format!("Ended a session of {name}"));
                 again.try_run(());
                 Ok(())
             }
@@ -99,7 +99,7 @@ pub(super) fn own(all: Vec<SessionSummary>, again: Callback<()>) -> AnyView {
             let id = id.clone();
             async move {
                 rpc::account::end_own_session(id).await?;
-                toasts.say("Ended");
+                toasts.say("Session ended");
                 again.try_run(());
                 Ok(())
             }
@@ -111,7 +111,7 @@ pub(super) fn own(all: Vec<SessionSummary>, again: Callback<()>) -> AnyView {
         {table(&all, Callback::new(move |id| end(Some(id))))}
         <ProblemBox problem=task.problem/>
         {others.then(|| view! {
-            <div class="form-actions"><Button label="End all others" busy=task.busy on_press=end_others/></div>
+            <div class="form-actions"><Button label="End all other sessions" busy=task.busy on_press=end_others/></div>
         })}
     }
     .boxed()

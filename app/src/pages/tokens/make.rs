@@ -38,8 +38,8 @@ pub(super) struct Choices {
 /// The panel.
 pub(super) fn panel(choices: Choices, again: Callback<()>) -> AnyView {
     view! {
-        <section class="panel panel-narrow" aria-label="Make a token">
-            <h2>"Make a token"</h2>
+        <section class="panel panel-narrow" aria-label="Create token">
+            <h2>"Create token"</h2>
             {make_form(choices, again)}
         </section>
     }
@@ -63,7 +63,7 @@ impl Typed {
     fn wanted(self) -> Result<CreateToken, Problem> {
         let ends = self.ends.get_untracked();
         let end = if ends == ON_A_DAY { self.day.get_untracked() } else { ends };
-        let missing = |_| Problem::field("expires", "Choose the last day on which the token is good");
+        let missing = |_| Problem::field("expires", "Select the last day that the token is valid");
         let expires: TokenExpiry = end.parse().map_err(missing)?;
         let chosen = |(id, on): &(ClusterId, RwSignal<bool>)| on.get_untracked().then(|| id.clone());
         Ok(CreateToken {
@@ -78,13 +78,13 @@ impl Typed {
 
 fn end_options() -> Vec<(String, String)> {
     let days = |days: u32| (format!("{days}d"), format!("after {days} days"));
-    let (day, never) = ("on a day…".to_owned(), "never".to_owned());
+    let (day, never) = ("on a date…".to_owned(), "never".to_owned());
     vec![days(30), days(DEFAULT_DAYS), days(365), (ON_A_DAY.to_owned(), day), (never.clone(), never)]
 }
 
 fn owner_options(service_users: &[(UserId, String)]) -> Vec<(String, String)> {
     let mut options = vec![(String::new(), format!("{} (you)", Session::get().name()))];
-    options.extend(service_users.iter().map(|(id, name)| (id.to_string(), format!("{name} (service user)"))));
+    options.extend(service_users.iter().map(|(id, name)| (id.to_string(), format!("{name} (service account)"))));
     options
 }
 
@@ -129,19 +129,19 @@ fn make_form(choices: Choices, again: Callback<()>) -> AnyView {
             .into_any()
     });
     let fields = view! {
-        <Field label="Name" name="token_name" value=typed.name error=task.field("name") hint="What uses it, such as ci"/>
+        <Field label="Name" name="token_name" value=typed.name error=task.field("name") hint="The client that uses the token, such as ci"/>
         {owners}
         <Select label="Role" name="token_role" value=typed.role options=role_options(most) error=task.field("role")/>
         {cluster_choice(&clusters, typed, task)}
-        <Select label="Ends" name="token_ends" value=typed.ends options=end_options() error=task.field("expires")/>
+        <Select label="Expires" name="token_ends" value=typed.ends options=end_options() error=task.field("expires")/>
         {move || end_more(typed)}
-        <CheckBox label="May start destructive operations" name="destructive" value=typed.destructive/>
+        <CheckBox label="Allow destructive operations" name="destructive" value=typed.destructive/>
     };
-    let button = view! { <Button label="Make a token" look=Look::Primary submit=true busy=task.busy/> };
+    let button = view! { <Button label="Create token" look=Look::Primary submit=true busy=task.busy/> };
     view! {
         {form(task, make, fields.into_any(), button.into_any())}
-        <Dialog open=open title="The token">
-            <p>"Copy it now; it is not shown again."</p>
+        <Dialog open=open title="New API token">
+            <p>"Copy the token now. It will not be shown again."</p>
             {move || made.get().map(|token| view! { <CopyBox text=token what="Token"/> })}
             <div class="form-actions"><Button label="Done" look=Look::Primary on_press=done/></div>
         </Dialog>
@@ -153,13 +153,13 @@ fn make_form(choices: Choices, again: Callback<()>) -> AnyView {
 fn end_more(typed: Typed) -> Option<AnyView> {
     match typed.ends.get().as_str() {
         ON_A_DAY => {
-            Some(view! { <Field label="Last day (UTC)" name="token_day" value=typed.day kind="date"/> }.into_any())
+            Some(view! { <Field label="Valid through (UTC)" name="token_day" value=typed.day kind="date"/> }.into_any())
         }
         "never" => Some(
             view! {
                 <div class="note tone-risk" role="status">
                     {Icon::Risk.view()}
-                    <p>"A token without an end stays good wherever it was copied to, until somebody revokes it."</p>
+                    <p>"This token, and any copy of it, stays valid until it is revoked."</p>
                 </div>
             }
             .into_any(),
@@ -189,7 +189,8 @@ fn cluster_choice(clusters: &[(ClusterId, String)], typed: Typed, task: Task) ->
             <fieldset class="field token-clusters">
                 <legend>"Clusters"</legend>
                 <div class="token-clusters-list">{boxes}</div>
-                <p class="field-hint">"With none chosen it reaches all that its owner sees. With some chosen, others are not there for it, and of the console it sees the lists only."</p>
+                <p class="field-hint">"Select none to allow all clusters that the owner can access. Otherwise, the token can access \
+                 only the selected clusters and read console-wide lists."</p>
                 <p class="field-error" aria-live="polite">{move || wrong()}</p>
             </fieldset>
         }

@@ -73,11 +73,11 @@ pub(super) fn content(
     let press = move |does| Callback::new(move |()| change.press(does));
     let deleting = RwSignal::new(false);
     let ask = Callback::new(move |()| deleting.set(true));
-    let question = if invited { "Withdraw the invitation?" } else { "Delete this user?" };
+    let question = if invited { "Revoke this invitation?" } else { "Delete this user?" };
     view! {
         <div class="form">
-            {own.then(|| view! { <p class="muted">"This is you: role and state are changed by another admin."</p> })}
-            {user.provider.then(|| view! { <p class="muted">"The groups of the provider set the role anew at each login."</p> })}
+            {own.then(|| view! { <p class="muted">"This is your account. Only another admin can change your role or state."</p> })}
+            {user.provider.then(|| view! { <p class="muted">"The role is set from the identity provider's groups at each login."</p> })}
             <Select label="Role" name="role" value=change.role options=role_options(Role::Admin)/>
             <ProblemBox problem=change.task.problem/>
             <div class="form-actions">
@@ -87,13 +87,14 @@ pub(super) fn content(
                     <Button label=if invited { "New invitation link" } else { "Reset password" } busy=busy disabled=own on_press=press(Does::ResetPassword)/>
                 })}
                 {user.second_factor.then(|| view! {
-                    <Button label="Reset second factor" busy=busy disabled=own on_press=press(Does::ResetFactor)/>
+                    <Button label="Reset two-factor authentication" busy=busy disabled=own on_press=press(Does::ResetFactor)/>
                 })}
-                <Button label=if invited { "Withdraw…" } else { "Delete…" } look=Look::Danger busy=busy disabled=own on_press=ask/>
+                <Button label=if invited { "Revoke invitation…" } else { "Delete…" } look=Look::Danger busy=busy disabled=own on_press=ask/>
             </div>
             {change.person.then(|| sessions_of(change.id))}
-            <Sure open=deleting title=question yes=if invited { "Withdraw it" } else { "Delete" } task=change.task on_yes=press(Does::Delete)>
-                <p>"Sessions, links and API tokens of this user are dead at once. What the user did stays in the audit trail."</p>
+            <Sure open=deleting title=question yes=if invited { "Revoke" } else { "Delete" } task=change.task on_yes=press(Does::Delete)>
+                <p>"The user's sessions, one-time links and API tokens are revoked immediately. Their audit log \
+                 events are kept."</p>
             </Sure>
         </div>
     }
@@ -111,27 +112,27 @@ impl Change {
             Does::SaveRole => {
                 let wanted: Role = self.role.get_untracked().parse().unwrap_or(Role::Viewer);
                 rpc::users::set_role(id, wanted).await?;
-                "The role was changed; the user's sessions ended"
+                "Role changed. The user's sessions ended."
             }
             Does::Toggle => {
                 rpc::users::set_disabled(id, !self.disabled).await?;
                 match (self.disabled, self.person) {
-                    (true, true) => "The user can log in again",
-                    (true, false) => "The service user's tokens work again",
-                    (false, _) => "The user is disabled; sessions and tokens are dead",
+                    (true, true) => "User enabled",
+                    (true, false) => "Service account enabled. Its tokens work again.",
+                    (false, _) => "User disabled. Their sessions and tokens no longer work.",
                 }
             }
             Does::ResetPassword => {
                 code = Some(rpc::users::reset_password(id).await?);
-                "What was there before is worth nothing now"
+                "New link created. The previous password or link no longer works."
             }
             Does::ResetFactor => {
                 rpc::users::reset_second_factor(id).await?;
-                "The second factor was taken away; the user's sessions ended"
+                "Two-factor authentication reset. The user's sessions ended."
             }
             Does::Delete => {
                 rpc::users::delete_user(id).await?;
-                "The user is gone"
+                "User deleted"
             }
         };
         self.toasts.say(words);
@@ -170,7 +171,7 @@ fn sessions_of(id: StoredValue<UserId>) -> AnyView {
     let table = move || {
         let table = |all: Vec<SessionSummary>| {
             if all.is_empty() {
-                return view! { <p class="muted">"Nobody is logged in as this user."</p> }.boxed();
+                return view! { <p class="muted">"No active sessions."</p> }.boxed();
             }
             sessions::table(&all, end)
         };

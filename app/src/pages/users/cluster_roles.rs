@@ -16,13 +16,13 @@ use crate::{
 use leptos::{ev, prelude::*};
 use quorate_domain::{ClusterId, ClusterRole, RoleIn, users::UserSummary};
 
-const WHAT_THEY_DO: &str = "In a cluster that is set apart here its role alone counts. With “not seen”, the cluster is not \
-    there for this user: not in lists, not in events, not on hosts. Saving ends all sessions of this user.";
+const WHAT_THEY_DO: &str = "A cluster role overrides the user's console role in that cluster. “No access” hides the cluster from lists, \
+ events and host pages. Saving ends all of the user's sessions.";
 
 /// The dialog of the chosen user.
 pub(super) fn dialog(chosen: RwSignal<Option<UserSummary>>, open: RwSignal<bool>, again: Callback<()>) -> AnyView {
     let title = Signal::derive(move || {
-        chosen.with(|user| user.as_ref().map_or(String::new(), |user| format!("Clusters of {}", user.name)))
+        chosen.with(|user| user.as_ref().map_or(String::new(), |user| format!("Cluster roles for {}", user.name)))
     });
     view! {
         <Dialog open=open title=title>
@@ -43,7 +43,7 @@ fn content(user: UserSummary, open: RwSignal<bool>, again: Callback<()>) -> AnyV
     let user = StoredValue::new(user);
     view! {
         <p>{WHAT_THEY_DO}</p>
-        <p class="muted" role="status">{move || reading.busy.get().then_some("Reading…")}</p>
+        <p class="muted" role="status">{move || reading.busy.get().then_some("Loading…")}</p>
         <ProblemBox problem=reading.problem/>
         {move || clusters.get().map(|clusters| user.with_value(|user| form(user, &clusters, open, again)))}
     }
@@ -59,8 +59,8 @@ fn choices(roles: &[RoleIn], clusters: &[(ClusterId, String)]) -> Vec<(ClusterId
 }
 
 fn options(user: &UserSummary) -> Vec<(String, String)> {
-    let words = |role: ClusterRole| if role == ClusterRole::None { "not seen".to_owned() } else { role.to_string() };
-    let mut options = vec![(String::new(), format!("as in the console ({})", user.role))];
+    let words = |role: ClusterRole| if role == ClusterRole::None { "No access".to_owned() } else { role.to_string() };
+    let mut options = vec![(String::new(), format!("Console role ({})", user.role))];
     options.extend(ClusterRole::ALL.into_iter().map(|role| (role.to_string(), words(role))));
     options
 }
@@ -89,7 +89,7 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
             };
             let roles = lines.with_value(|lines| lines.iter().filter_map(chosen).collect());
             rpc::users::set_cluster_roles(id.get_value(), roles).await?;
-            toasts.say("The roles were changed; the user's sessions ended");
+            toasts.say("Roles changed. The user's sessions ended.");
             let _ = open.try_set(false);
             again.try_run(());
             Ok(())
@@ -98,7 +98,7 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
     let cancel = Callback::new(move |()| open.set(false));
     view! {
         <form class="form" on:submit=submit>
-            {none.then(|| view! { <p class="muted">"There is no cluster yet."</p> })}
+            {none.then(|| view! { <p class="muted">"No clusters yet."</p> })}
             {selects}
             <ProblemBox problem=task.problem/>
             <div class="form-actions">

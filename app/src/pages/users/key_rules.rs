@@ -23,15 +23,15 @@ use quorate_domain::{
     users::UserSummary,
 };
 
-const WHAT_RULES_DO: &str = "With rules for a cluster, this user sees and changes only keys below them there; without, \
-    the role decides; an admin of the cluster is never narrowed.";
+const WHAT_RULES_DO: &str = "In a cluster with key rules, the user can access only keys under the listed prefixes. Without rules, the \
+ user's role applies. Rules never restrict a cluster's admins.";
 const PREFIX_HINT: &str =
-    "Empty for all keys. A backslash is written \\\\, a byte that is no text \\x and two hexadecimal digits.";
+    "Leave empty for all keys. Escape a backslash as \\\\ and a non-text byte as \\xHH.";
 
 /// The dialog of the chosen user.
 pub(super) fn dialog(chosen: RwSignal<Option<UserSummary>>, open: RwSignal<bool>) -> AnyView {
     let title = Signal::derive(move || {
-        chosen.with(|user| user.as_ref().map_or(String::new(), |user| format!("Keys of {}", user.name)))
+        chosen.with(|user| user.as_ref().map_or(String::new(), |user| format!("Key rules for {}", user.name)))
     });
     view! {
         <Dialog open=open title=title>
@@ -62,8 +62,8 @@ fn content(user: UserSummary, open: RwSignal<bool>) -> AnyView {
     let admin = user.role == Role::Admin && user.clusters.iter().all(|of| of.role == ClusterRole::Admin);
     view! {
         <p>{WHAT_RULES_DO}</p>
-        <p class="muted">"Names of keys below a rule may always be seen. "{ending_words(admin)}</p>
-        <p class="muted" role="status">{move || reading.busy.get().then_some("Reading…")}</p>
+        <p class="muted">"Every rule allows listing the keys under its prefix. "{ending_words(admin)}</p>
+        <p class="muted" role="status">{move || reading.busy.get().then_some("Loading…")}</p>
         <ProblemBox problem=reading.problem/>
         {move || kept.get().map(|kept| Form::new(id, admin, kept, open).view())}
     }
@@ -93,10 +93,10 @@ impl Typed {
         let wrong = |part: &str, message: String| FieldError { field: format!("rules.{at}.{part}"), message };
         let cluster = match self.cluster.as_str() {
             "" => None,
-            id => Some(id.parse::<ClusterId>().map_err(|_| wrong("cluster", "Choose a cluster".into()))?),
+            id => Some(id.parse::<ClusterId>().map_err(|_| wrong("cluster", "Select a cluster".into()))?),
         };
         let prefix = self.prefix.parse::<Key>();
-        let prefix = prefix.map_err(|error| wrong("prefix", format!("This is no prefix: {error}")))?;
+        let prefix = prefix.map_err(|error| wrong("prefix", format!("Invalid prefix: {error}")))?;
         Ok(KeyRule { cluster, prefix, read: self.read, write: self.write, delete: self.delete })
     }
 }
@@ -115,7 +115,7 @@ fn rules_of(typed: &[Typed]) -> Result<Vec<KeyRule>, Problem> {
 
 /// Clusters to choose from: all, those of the console, and those that rules name although the console has them no more.
 fn cluster_options(kept: &Kept) -> Vec<(String, String)> {
-    let mut options = vec![(String::new(), "Every cluster".to_owned())];
+    let mut options = vec![(String::new(), "All clusters".to_owned())];
     options.extend(kept.clusters.iter().map(|(id, name)| (id.to_string(), name.clone())));
     for rule in &kept.rules {
         let Some(id) = rule.cluster.as_ref().map(ToString::to_string) else { continue };
@@ -128,17 +128,17 @@ fn cluster_options(kept: &Kept) -> Vec<(String, String)> {
 
 fn ending_words(admin: bool) -> &'static str {
     if admin {
-        "This user is an admin: rules count once the role is another."
+        "This user is an admin. The rules apply only if the role changes."
     } else {
-        "Saving other rules ends all sessions of this user, who has to log in again."
+        "Changing the rules ends all sessions of this user."
     }
 }
 
 fn saved_words(same: bool, admin: bool) -> &'static str {
     match (same, admin) {
-        (true, _) => "The rules are as they were",
-        (false, true) => "The rules were saved; they count once the user is no admin",
-        (false, false) => "The rules were saved; the user's sessions ended",
+        (true, _) => "Rules unchanged",
+        (false, true) => "Rules saved. They apply when the user is no longer an admin.",
+        (false, false) => "Rules saved. The user's sessions ended.",
     }
 }
 
@@ -234,7 +234,7 @@ impl Form {
         });
         let none = move || {
             let none = self.lines.with(Vec::is_empty);
-            none.then(|| view! { <p class="muted">"No rules: the role decides in every cluster."</p> }.boxed())
+            none.then(|| view! { <p class="muted">"No rules. The user's role applies in all clusters."</p> }.boxed())
         };
         let wrong = self.task.field("rules");
         let submit = move |event: ev::SubmitEvent| {
@@ -277,7 +277,7 @@ impl Form {
                 <legend>{move || at.get().map(|at| format!("Rule {}", at + 1))}</legend>
                 <Select label="Cluster" name=name("cluster") value=line.cluster options=self.clusters.get_value() error=error("cluster")/>
                 <Field
-                    label="Keys that start with"
+                    label="Prefix"
                     name=name("prefix")
                     value=line.prefix
                     mono=true
@@ -320,7 +320,7 @@ mod tests {
         let problem = rules_of(&[typed("", "/a/"), typed("", "\\q"), typed("lab", "/b/")]).expect_err("wrong");
         let fields: Vec<&str> = problem.fields.iter().map(|error| error.field.as_str()).collect();
         assert_eq!(fields, ["rules.1.prefix", "rules.2.cluster"]);
-        assert!(problem.message_for("rules.1.prefix").is_some_and(|words| words.contains("backslash after 0 bytes")));
+        assert!(problem.message_for("rules.1.prefix").is_some_and(|words| words.contains("invalid escape sequence at byte offset 0")));
     }
 
     #[test]
@@ -330,7 +330,7 @@ mod tests {
         let rules = vec![rule(Some(1), b""), rule(Some(2), b"/a"), rule(Some(2), b"/b"), rule(None, b"")];
         let options = cluster_options(&Kept { rules, clusters: vec![lab] });
         let words: Vec<&str> = options.iter().map(|(_, words)| words.as_str()).collect();
-        assert_eq!(words, ["Every cluster", "lab", &format!("{gone}, not in this console")]);
+        assert_eq!(words, ["All clusters", "lab", &format!("{gone}, not in this console")]);
         assert_eq!(options[2].0, gone);
     }
 

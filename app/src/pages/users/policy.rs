@@ -15,8 +15,8 @@ use leptos::prelude::*;
 use quorate_domain::users::{LoginPolicy, RequiredFor};
 
 const CHOICES: [(RequiredFor, &str, &str); 3] = [
-    (RequiredFor::Nobody, "nobody", "nobody: those who have one are asked for it"),
-    (RequiredFor::Admins, "admins", "admins, also of a single cluster"),
+    (RequiredFor::Nobody, "nobody", "nobody (optional for all users)"),
+    (RequiredFor::Admins, "admins", "admins, including cluster admins"),
     (RequiredFor::Everyone, "everyone", "everyone"),
 ];
 
@@ -30,16 +30,16 @@ pub(super) fn panel(policy: LoginPolicy) -> AnyView {
             let chosen = value.with_untracked(|value| CHOICES.iter().find(|choice| choice.1 == *value).map(|c| c.0));
             let policy = LoginPolicy { second_factor: chosen.unwrap_or_default() };
             rpc::users::set_login_policy(policy).await?;
-            toasts.say("Saved; it counts at each next login");
+            toasts.say("Saved. Applies from each user's next login.");
             Ok(())
         });
     });
     let options = CHOICES.iter().map(|choice| (choice.1.to_owned(), choice.2.to_owned())).collect::<Vec<_>>();
     view! {
-        <section class="panel panel-narrow" aria-label="Login">
-            <h2>"Login"</h2>
+        <section class="panel panel-narrow" aria-label="Login policy">
+            <h2>"Login policy"</h2>
             <div class="form">
-                <Select label="A second factor is required for" name="second_factor" value=value options=options hint="Whoever has none makes one at the next login, and can do nothing else before."/>
+                <Select label="Require two-factor authentication for" name="second_factor" value=value options=options hint="Affected users must set it up at their next login before they can continue."/>
                 <ProblemBox problem=task.problem/>
                 <div class="form-actions"><Button label="Save" look=Look::Primary busy=task.busy on_press=save/></div>
             </div>

@@ -28,7 +28,7 @@ const COLUMNS: [Column; 6] = [
     Column::text("Role"),
     Column::text("State"),
     Column::text("Tokens"),
-    Column::text("Made"),
+    Column::text("Created"),
     Column::actions(),
 ];
 
@@ -59,18 +59,18 @@ pub(super) fn section(
 ) -> AnyView {
     let rows: Vec<Row> = users.iter().map(row).collect();
     let list = if rows.is_empty() {
-        let what = "A service user is a program with a role and tokens of its own. It cannot log in, and goes on working \
-            when the person leaves who set it up.";
-        empty_state("No service users", what, ().into_any())
+        let what = "A service account has its own role and API tokens, for automation. It cannot log in and does not \
+         depend on the user who created it.";
+        empty_state("No service accounts", what, ().into_any())
     } else {
-        view! { <DataTable caption="Service users" columns=&COLUMNS rows=rows filter=true on_action=on_action/> }
+        view! { <DataTable caption="Service accounts" columns=&COLUMNS rows=rows filter=true on_action=on_action/> }
             .into_any()
     };
     view! {
-        <h2>"Service users"</h2>
+        <h2>"Service accounts"</h2>
         {list}
-        <section class="panel panel-narrow" aria-label="Add a service user">
-            <h2>"Add a service user"</h2>
+        <section class="panel panel-narrow" aria-label="Add a service account">
+            <h2>"Add a service account"</h2>
             {add_form(again)}
         </section>
     }
@@ -84,13 +84,13 @@ fn add_form(again: Callback<()>) -> AnyView {
         task.run(move || async move {
             let wanted: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
             rpc::users::add_service_user(name.get_untracked(), wanted).await?;
-            toasts.say("The service user is there; make a token for it under API tokens");
+            toasts.say("Service account added. Create a token for it under API tokens.");
             again.try_run(());
             Ok(())
         });
     });
     let fields = view! {
-        <Field label="Name" name="service_name" value=name error=task.field("name") hint="What it does, such as backup-bot"/>
+        <Field label="Name" name="service_name" value=name error=task.field("name") hint="The account's purpose, such as backup-bot"/>
         <Select label="Role" name="service_role" value=role options=role_options(Role::Admin)/>
     };
     let button = view! { <Button label="Add" look=Look::Primary submit=true busy=task.busy/> };

@@ -108,12 +108,12 @@ impl Preview {
         let state = memo(move || (self.task.busy.get(), rest.get()));
         let running = move || {
             match state.get() {
-            (true, false) => view! { <p class="muted">"Looking through the file and the cluster…"</p> }.boxed(),
+            (true, false) => view! { <p class="muted">"Comparing the file with the cluster…"</p> }.boxed(),
             (true, true) => {
                 let (looked, of) = (move || progress.get().0.to_string(), move || progress.get().1.max(1).to_string());
                 view! {
                     <div class="compare-run">
-                        <progress value={move || looked()} max={move || of()} aria-label="Records looked at"></progress>
+                        <progress value={move || looked()} max={move || of()} aria-label="Records checked"></progress>
                         <span class="muted">{move || looked_words(progress.get())}</span>
                         <Button label="Stop" on_press=stop/>
                     </div>
@@ -122,8 +122,8 @@ impl Preview {
             }
             (false, true) => view! {
                 <div class="compare-run">
-                    <span class="muted">{move || looked_words(progress.get())}". The import itself does not wait for this."</span>
-                    <Button label="Go on" on_press=go_on/>
+                    <span class="muted">{move || looked_words(progress.get())}". You can start the import without finishing the preview."</span>
+                    <Button label="Continue" on_press=go_on/>
                 </div>
             }
             .boxed(),
@@ -135,8 +135,8 @@ impl Preview {
         let idle = move || {
             idle.get().then(|| {
                 empty_state(
-                    "Nothing would change",
-                    "No key would be made or replaced. Another mode may do more.",
+                    "No changes",
+                    "No keys would be created or overwritten in this mode.",
                     ().into_any(),
                 )
             })
@@ -152,13 +152,13 @@ impl Preview {
             }
         });
         let more = move || {
-            next.get().map(|_| view! { <Button label="More" look=Look::Bare busy=self.naming.busy on_press=more/> })
+            next.get().map(|_| view! { <Button label="Show more" look=Look::Bare busy=self.naming.busy on_press=more/> })
         };
         let cluster = importing.cluster.get_value();
         let values = Session::get().may_in(Some(&cluster), Action::ReadValues);
         view! {
-            <section class="panel" aria-label="What it would do now">
-                <h2>"What it would do now"</h2>
+            <section class="panel" aria-label="Preview">
+                <h2>"Preview"</h2>
                 <ProblemBox problem=self.task.problem/>
                 <p role="status">{move || counts.get()}</p>
                 {move || running()}
@@ -209,15 +209,15 @@ fn name(told: &mut ImportPreview, next: ImportPreview) {
 
 /// `Looked at 340 000 of 1 000 000 records`.
 fn looked_words((looked, of): (u64, u64)) -> String {
-    format!("Looked at {} of {} records", format::count(looked), format::count(of))
+    format!("Checked {} of {} records", format::count(looked), format::count(of))
 }
 
 fn line(importing: Importing, change: &ImportChange, values: bool) -> AnyView {
     let (tone, words) = match change.what {
-        ImportWhat::Add => (Tone::Ok, "is made"),
-        ImportWhat::Change => (Tone::Risk, "is replaced"),
-        ImportWhat::Same => (Tone::Quiet, "is the same"),
-        ImportWhat::Skip => (Tone::Quiet, "stays"),
+        ImportWhat::Add => (Tone::Ok, "create"),
+        ImportWhat::Change => (Tone::Risk, "overwrite"),
+        ImportWhat::Same => (Tone::Quiet, "unchanged"),
+        ImportWhat::Skip => (Tone::Quiet, "skip"),
     };
     let file = importing.wanted().map(|(file, _)| file).filter(|_| values);
     let ask =
@@ -234,7 +234,7 @@ fn problem_list(problems: &[(Wide, String)]) -> AnyView {
         <div class="note tone-bad" role="group" aria-label="Problems">
             {Icon::Bad.view()}
             <div>
-                <p class="note-title">"These lines cannot be written. Take them out of the file, or mend them, and bring it again."</p>
+                <p class="note-title">"These lines cannot be imported. Fix or remove them, then upload the file again."</p>
                 <ul class="import-problems">{lines}</ul>
             </div>
         </div>
@@ -245,10 +245,10 @@ fn problem_list(problems: &[(Wide, String)]) -> AnyView {
 /// `3 are made · 2 are replaced · 10 have their value already · 1 stays`.
 fn words(told: &ImportPreview) -> String {
     let counts = [
-        (told.adds, "would be made"),
-        (told.changes, "would be replaced"),
-        (told.skipped, "would stay as they are"),
-        (told.same, "have their value already"),
+        (told.adds, "to create"),
+        (told.changes, "to overwrite"),
+        (told.skipped, "to skip"),
+        (told.same, "unchanged"),
     ];
     counts.map(|(count, words)| format!("{} {words}", format::count(count.0))).join(" · ")
 }
@@ -287,10 +287,10 @@ mod tests {
         name(&mut told, part(&["z"], None, None));
         assert_eq!((told.sample.len(), told.unnamed), (5, None));
         let said = words(&told).replace('\u{202f}', " ");
-        let counts = "900 would be made · 0 would be replaced · 0 would stay as they are · 0 have their value already";
+        let counts = "900 to create · 0 to overwrite · 0 to skip · 0 unchanged";
         assert_eq!(said, counts);
         let looked = looked_words((told.looked.0, told.of.0)).replace('\u{202f}', " ");
-        assert_eq!(looked, "Looked at 3 000 of 3 000 records");
+        assert_eq!(looked, "Checked 3 000 of 3 000 records");
     }
 
     #[test]

@@ -58,10 +58,10 @@ impl Found {
     /// `3 only here · 1 only there · 2 differ · 900 the same`.
     pub(super) fn words(&self) -> String {
         let counts = [
-            (self.only_here, "only here"),
-            (self.only_there, "only there"),
-            (self.differ, "differ"),
-            (self.same, "the same"),
+            (self.only_here, "only in source"),
+            (self.only_there, "only in target"),
+            (self.differ, "different"),
+            (self.same, "identical"),
         ];
         counts.map(|(count, words)| format!("{} {words}", format::count(count))).join(" · ")
     }
@@ -69,7 +69,7 @@ impl Found {
     /// At which revisions.
     pub(super) fn at(&self) -> String {
         let revision = |revision: Option<Wide>| format::count(revision.unwrap_or_default().0);
-        format!("here at rev {}, there at rev {}", revision(self.query.revision), revision(self.query.other_revision))
+        format!("source at rev {}, target at rev {}", revision(self.query.revision), revision(self.query.other_revision))
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) fn query(
     let (revision, other_revision) = (at("revision", revisions.0), at("other_revision", revisions.1));
     let other = there.parse::<ClusterId>().ok().filter(|there| there != here);
     if wrong.is_empty() && other.is_none() && revision == other_revision {
-        let message = "These are the same keys at the same time: give another revision, or choose another cluster";
+        let message = "Source and target are the same. Enter a different revision or select another cluster";
         wrong.push(FieldError { field: "other_revision".into(), message: message.into() });
     }
     if !wrong.is_empty() {
@@ -103,7 +103,7 @@ pub(super) fn query(
 
 /// Sizes and revisions of both sides, as far as there are any.
 pub(super) fn note(found: &KeyDifference) -> String {
-    let sides = [("here", &found.here), ("there", &found.there)];
+    let sides = [("source", &found.here), ("target", &found.there)];
     let said = sides.into_iter().filter_map(|(place, meta)| {
         let meta = meta.as_ref()?;
         let size = meta.size.map_or_else(String::new, |size| format!("{}, ", format::bytes(size.0)));
@@ -160,11 +160,11 @@ mod tests {
         found.take(page(None));
         assert_eq!((found.list.len(), found.only_here, found.compared(), found.whole), (REMEMBERED, 6000, 6004, true));
         let words = found.words().replace('\u{202f}', " ");
-        assert_eq!(words, "6 000 only here · 0 only there · 0 differ · 4 the same");
+        assert_eq!(words, "6 000 only in source · 0 only in target · 0 different · 4 identical");
     }
 
     #[test]
     fn a_difference_says_what_is_known_of_each_side() {
-        assert_eq!(note(&differs(DifferenceKind::OnlyHere)), "here 10 B, rev 5");
+        assert_eq!(note(&differs(DifferenceKind::OnlyHere)), "source 10 B, rev 5");
     }
 }

@@ -13,7 +13,8 @@ use quorate_domain::keys::Lease;
 const FEW: u64 = 10;
 
 /// Where what went can be had again.
-const WAY_BACK: &str = "What is in them is kept for 7 days: the tab Keys has it under “Many keys”, “Kept files…”. An import of that file makes them again, without a lease.";
+const WAY_BACK: &str = "The keys are saved for 7 days on the Keys tab, under “Import / export”, “Saved files…”. Import that file to \
+ restore them without a lease.";
 
 /// The dialog; it is open while a lease is to be revoked.
 pub(super) fn revoke(leased: Leased) -> AnyView {
@@ -32,7 +33,7 @@ pub(super) fn revoke(leased: Leased) -> AnyView {
         };
         task.run(move || async move {
             rpc::keys::revoke_lease(leased.cluster.get_value(), id).await?;
-            toasts.say(format!("The lease {id} was revoked, and {} with it", key_words(count)));
+            toasts.say(format!("Lease {id} revoked, {} deleted", key_words(count)));
             leased.drop_one(id);
             let _ = open.try_set(false);
             Ok(())
@@ -40,7 +41,7 @@ pub(super) fn revoke(leased: Leased) -> AnyView {
     });
     let content = move || leased.revoking.get().map(|lease| preview(leased, &lease, typed));
     view! {
-        <Sure open=open title="Revoke a lease" yes="Revoke it" no="Leave it" task=task disabled=wrong on_yes=go>
+        <Sure open=open title="Revoke this lease?" yes="Revoke" task=task disabled=wrong on_yes=go>
             {move || content()}
         </Sure>
     }
@@ -58,7 +59,7 @@ fn confirmed(count: u64, typed: &str) -> bool {
 }
 
 fn going_words(count: u64) -> String {
-    if count == 0 { "No key hangs on it.".to_owned() } else { format!("{} will be deleted with it.", key_words(count)) }
+    if count == 0 { "No keys attached.".to_owned() } else { format!("{} will be deleted.", key_words(count)) }
 }
 
 /// What goes with a lease, and a field where much does.
@@ -68,11 +69,11 @@ fn preview(leased: Leased, lease: &Lease, typed: RwSignal<String>) -> AnyView {
     let rest = count.saturating_sub(lease.keys.len() as u64);
     let rest = (rest > 0).then(|| format!("and {} more", format::count(rest)));
     let field = (count > FEW).then(|| {
-        view! { <Field label="Type the number of keys to go on" name="key_count" value=typed/> }
+        view! { <Field label="Type the number of keys to confirm" name="key_count" value=typed/> }
     });
     view! {
         <p>{format!("Lease {id}. {words}")}</p>
-        <ul class="lease-keys lease-preview" tabindex="0" aria-label="Keys that go">{links(leased, &lease.keys)}</ul>
+        <ul class="lease-keys lease-preview" tabindex="0" aria-label="Keys to delete">{links(leased, &lease.keys)}</ul>
         <p class="muted">{rest}</p>
         {(count > 0).then(|| view! { <p>{WAY_BACK}</p> })}
         {field}
@@ -93,8 +94,8 @@ mod tests {
 
     #[test]
     fn what_goes_is_said_and_never_that_it_is_gone_for_good() {
-        assert_eq!(going_words(0), "No key hangs on it.");
-        assert_eq!(going_words(12), "12 keys will be deleted with it.");
-        assert!(WAY_BACK.contains("Kept files…"), "where the menu has it");
+        assert_eq!(going_words(0), "No keys attached.");
+        assert_eq!(going_words(12), "12 keys will be deleted.");
+        assert!(WAY_BACK.contains("Saved files…"), "where the menu has it");
     }
 }

@@ -34,10 +34,10 @@ impl Found {
     pub(super) fn words(&self, busy: bool) -> String {
         let mut words = vec![
             format!("{} found", format::count(self.hits.len() as u64)),
-            format!("looked at {}", self.reading.words()),
+            format!("searched {}", self.reading.words()),
         ];
         if !busy && self.next.is_some() {
-            let why = if self.reading.is_spent() { "paused to spare etcd" } else { "not finished" };
+            let why = if self.reading.is_spent() { "paused to limit load on etcd" } else { "incomplete" };
             words.push(why.to_owned());
         }
         words.join(" · ")
@@ -81,11 +81,11 @@ mod tests {
         let mut found = Found::default();
         assert!(found.take(page(&["/a"], 2048, Some("/b")), 3));
         let said = |found: &Found, busy| found.words(busy).replace('\u{202f}', " ");
-        assert_eq!(said(&found, true), "1 found · looked at 1 000 of 4 000 keys, 2 KiB read");
+        assert_eq!(said(&found, true), "1 found · searched 1 000 of 4 000 keys, 2 KiB read");
         assert!(!found.take(page(&["/c", "/d"], 0, Some("/d")), 3), "enough");
-        assert!(said(&found, false).ends_with(" · not finished"));
+        assert!(said(&found, false).ends_with(" · incomplete"));
         assert!(!found.take(page(&[], 1 << 30, Some("/e")), 9), "too much");
-        assert!(said(&found, false).ends_with("to spare etcd"));
+        assert!(said(&found, false).ends_with("to limit load on etcd"));
         assert!(!found.take(page(&[], 0, None), 9) && said(&found, false).ends_with("read"), "all");
     }
 

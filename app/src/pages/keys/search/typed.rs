@@ -38,7 +38,7 @@ impl Typed {
             text => text
                 .parse()
                 .map(|bytes| Some(Wide(bytes)))
-                .map_err(|_| Problem::field(field, "Give a number of bytes, as in 1024")),
+                .map_err(|_| Problem::field(field, "Enter a number of bytes, such as 1024")),
         };
         let lease = match self.lease.trim() {
             "" => None,
