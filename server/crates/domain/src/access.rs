@@ -23,16 +23,17 @@ use crate::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// A person's or token's role; each one may all that the ones before it may.
+/// The role of a user or API token. Each role includes the permissions of the roles before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Sees status and key names, no values.
+    /// Can view status and key names, but not values.
     Viewer,
-    /// Reads values and does the guarded writes (re-checking hosts, cancelling, snapshots, moving a leader).
+    /// Can read values and make routine changes: check hosts, cancel operations, take snapshots and transfer
+    /// leadership.
     Operator,
-    /// Does the dangerous ones; manages users, hosts and secrets.
+    /// Can run dangerous operations and manage users, hosts and secrets.
     Admin,
 }
 
@@ -67,58 +68,59 @@ impl FromStr for Role {
     }
 }
 
-/// Everything the console can be asked to do. One variant a permit type in `core::permit`.
+/// A permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// See clusters, members, health and events.
+    /// View clusters, members, health and events.
     ViewClusters,
-    /// See hosts, their facts and the console's public SSH key.
+    /// View hosts, host facts and the console's public SSH key.
     ViewHosts,
-    /// See operations, their plans and their output.
+    /// View operations, their plans and their output.
     ViewOperations,
-    /// See the audit trail.
+    /// View the audit log.
     ViewAudit,
-    /// Read now what is on hosts: facts, configurations, journals.
+    /// Read current facts, configuration and logs from hosts.
     CheckHosts,
-    /// Add, trust, edit and forget hosts, and give their sudo passwords.
+    /// Add, trust, edit and remove hosts, and set their sudo passwords.
     ManageHosts,
-    /// Make plans and run operations of the guarded class.
+    /// Plan and run operations of the `guarded` class.
     RunGuarded,
-    /// Make plans and run operations of the dangerous class (install among them); switch a cluster's two-person rule.
+    /// Plan and run operations of the `dangerous` class, including installation, and turn the two-person rule on or
+    /// off.
     RunDangerous,
-    /// Cancel a running operation, or retry one that is stuck.
+    /// Cancel a running operation, or retry a paused operation.
     SteerOperations,
-    /// Skip a step, undo, or hand an operation over.
+    /// Skip a step, roll back an operation, or finish it manually.
     OverrideOperations,
-    /// Take a cluster out of the console (hosts are not touched).
+    /// Remove a cluster from the console without changing its hosts.
     ForgetClusters,
-    /// Label clusters, and put them under maintenance.
+    /// Set cluster labels and maintenance windows.
     TendClusters,
-    /// See names of keys, how many there are, and leases.
+    /// View key names, key counts and leases.
     ViewKeys,
-    /// See values, what they were, and each change as it comes.
+    /// Read values and their history, and watch changes.
     ReadValues,
-    /// Write keys, make leases and keep them alive, take own and others' changes back.
+    /// Write keys, grant and renew leases, and undo any user's key changes.
     WriteKeys,
-    /// Delete keys, and end leases.
+    /// Delete keys and revoke leases.
     DeleteKeys,
-    /// Say whose keys are whose, which values are masked, and how long changes can be taken back.
+    /// Manage key access rules, masked prefixes and the undo period.
     ManageKeys,
-    /// See snapshots, vaults, schedules and drills.
+    /// View snapshots, backup storage, schedules and restore drills.
     ViewSnapshots,
-    /// Take snapshots, check them, and try out restores.
+    /// Take and verify snapshots, and run restore drills.
     TakeSnapshots,
-    /// Download a snapshot, or open it and read what is in it: every secret of its cluster.
+    /// Download or browse a snapshot, including all secrets of its cluster.
     ReadSnapshots,
-    /// Make vaults and schedules; upload, protect and delete snapshots.
+    /// Manage backup storage and schedules; upload, protect and delete snapshots.
     ManageSnapshots,
-    /// See users and tokens.
+    /// View users and API tokens.
     ViewUsers,
-    /// Invite, change, disable and delete users; end their sessions.
+    /// Invite, edit, disable and delete users, and end their sessions.
     ManageUsers,
-    /// Make and revoke own API tokens.
+    /// Create and revoke your own API tokens.
     ManageOwnTokens,
 }
 
@@ -182,7 +184,7 @@ impl Action {
     }
 }
 
-/// What an action is about.
+/// The resource that a permission applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -191,7 +193,7 @@ pub enum Scope {
     Global,
     /// One cluster.
     Cluster(ClusterId),
-    /// Keys of one cluster that start with a prefix (bytes).
+    /// The keys of one cluster under a prefix (bytes).
     Keys(ClusterId, Vec<u8>),
 }
 

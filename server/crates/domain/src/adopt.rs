@@ -11,23 +11,24 @@ use serde::{Deserialize, Serialize};
 
 const MAX_ENDPOINTS: usize = 16;
 
-/// Parameters of the kind `adopt_cluster`. Either `endpoint` or `host` says where to begin.
+/// Parameters of `adopt_cluster`. Discovery starts from either `endpoint` or `host`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AdoptParams {
-    /// How the cluster is called from now on.
+    /// Cluster name in the console.
     pub name: String,
-    /// Client URL of a member, or a comma-separated list. The scheme and port are optional. Found on `host` if empty.
+    /// Client URL of a member, or a comma-separated list. The scheme and port are optional. Discovered on `host` if
+    /// empty.
     #[serde(default)]
     pub endpoint: String,
-    /// A registered host that runs one of its members.
+    /// A registered host that runs a member.
     #[serde(default)]
     pub host: Option<HostId>,
-    /// How its members are reached.
+    /// Connection mode.
     #[serde(default)]
     pub reach: Reach,
-    /// What it wants from its clients, as `POST /credentials` keeps it.
+    /// ID of the client credentials stored with `POST /credentials`.
     #[serde(default)]
     pub access: Option<SecretId>,
 }

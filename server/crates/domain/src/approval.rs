@@ -43,22 +43,22 @@ pub fn tidy_reason(given: &str) -> Result<String, String> {
     Ok(reason.to_owned())
 }
 
-/// Where a request stands.
+/// The state of an approval request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ApprovalState {
-    /// It waits for a second person.
+    /// Waiting for a second person.
     Open,
-    /// Somebody approved it; what it asked for was started, or done, in the same moment.
+    /// Approved. The requested action was started or applied at the same time.
     Approved,
-    /// Somebody said no.
+    /// Rejected.
     Rejected,
-    /// Whoever made it took it back.
+    /// Withdrawn by the requester.
     Withdrawn,
-    /// Nobody decided in time.
+    /// Expired without a decision.
     Expired,
-    /// It lost its ground: whoever made it may not do it any more, or the rule was switched off.
+    /// No longer valid: the requester lost the permission, or the two-person rule was turned off.
     Void,
 }
 
@@ -76,46 +76,46 @@ impl ApprovalState {
     }
 }
 
-/// A request for a second person's approval.
+/// An approval request under the two-person rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApprovalRequest {
-    /// Id.
+    /// ID.
     pub id: ApprovalId,
-    /// The cluster it is about.
+    /// The affected cluster.
     pub cluster: ClusterId,
-    /// Its name when it was asked for.
+    /// Cluster name at the time of the request.
     pub cluster_name: String,
-    /// The kind of the operation, or `two_person_rule_off`.
+    /// Operation kind, or `two_person_rule_off`.
     pub kind: String,
-    /// How it can harm, and so who may decide.
+    /// Operation class, which determines who can decide.
     pub class: OperationClass,
     /// Title of the plan.
     pub title: String,
     /// The digest of the reviewed plan; empty for `two_person_rule_off`.
     pub digest: String,
-    /// Where it stands.
+    /// State.
     pub state: ApprovalState,
-    /// Who asked, as audit rows say it.
+    /// The requester, as named in the audit log.
     pub requested_by: String,
-    /// The user who asked, or whose token did.
+    /// The requesting user, or the owner of the requesting token.
     pub user: UserId,
-    /// Why.
+    /// The requester's reason.
     pub reason: String,
-    /// When.
+    /// Time of the request.
     pub requested_at: Timestamp,
-    /// Until when it waits.
+    /// Expiry time.
     pub expires_at: Timestamp,
-    /// Who decided; empty while it is open.
+    /// Name of the user who decided; empty while the request is open.
     #[serde(default)]
     pub decided_by: String,
-    /// When.
+    /// Time of the decision.
     #[serde(default)]
     pub decided_at: Option<Timestamp>,
-    /// The reason of who decided, or why it is void; may be empty.
+    /// The reason for the decision, or why the request is void; can be empty.
     #[serde(default)]
     pub decision: String,
-    /// What was started.
+    /// The operation that the approval started.
     #[serde(default)]
     pub operation: Option<OperationId>,
 }
@@ -131,85 +131,85 @@ impl ApprovalRequest {
     }
 }
 
-/// What somebody may do with a request now.
+/// An action on an approval request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Decision {
-    /// Approve it.
+    /// Approve the request.
     Approve,
-    /// Reject it.
+    /// Reject the request.
     Reject,
-    /// Take it back.
+    /// Withdraw the request.
     Withdraw,
 }
 
-/// A request in full.
+/// Details of an approval request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApprovalDetail {
-    /// The row of the list.
+    /// The request.
     pub request: ApprovalRequest,
-    /// The plan as it was reviewed; none where it is no operation.
+    /// The reviewed plan; null if the request is not for an operation.
     pub plan: Option<PlanView>,
-    /// What its reader may do with it now.
+    /// The actions that the caller can take now.
     pub decisions: Vec<Decision>,
 }
 
-/// What a request's plan would be now.
+/// The current plan for an approval request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApprovalCheck {
-    /// Whether it is the plan that was reviewed, so that it can be approved.
+    /// Whether the current plan matches the reviewed plan, so that the request can be approved.
     pub same: bool,
-    /// The plan as it is now.
+    /// The current plan.
     pub plan: PlanView,
 }
 
-/// A reason for a decision.
+/// The reason for a decision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DecisionReason {
-    /// Why: one line.
+    /// One line of text.
     pub reason: String,
 }
 
-/// What came of an approval.
+/// The result of an approval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "outcome")]
 pub enum ApprovalOutcome {
-    /// The operation runs.
+    /// The operation started.
     Started {
-        /// It.
+        /// The operation.
         operation: OperationId,
     },
-    /// The rule is off.
+    /// The two-person rule was turned off.
     SwitchedOff,
-    /// The facts moved since the request was made: nothing was started, and this request cannot be approved any more.
+    /// The plan changed after the request was made. Nothing was started, and the request can no longer be approved.
     PlanChanged {
-        /// The plan as it is now.
+        /// The current plan.
         plan: Box<PlanView>,
     },
 }
 
-/// The rule of one cluster as it is wanted.
+/// A change to the two-person rule of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TwoPersonRule {
-    /// Whether it is on.
+    /// Whether to enable the rule.
     pub on: bool,
-    /// Why: one line.
+    /// The reason, in one line.
     pub reason: String,
 }
 
-/// What came of that.
+/// The state of the two-person rule after a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TwoPersonRuleNow {
-    /// Whether it is on now.
+    /// Whether the rule is enabled.
     pub on: bool,
-    /// The request to switch it off, which somebody else has to approve.
+    /// The request to turn the rule off, which another user must approve.
     pub request: Option<ApprovalId>,
 }
 

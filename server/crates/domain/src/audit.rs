@@ -5,16 +5,16 @@
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// How an audited request ended.
+/// The outcome of an audited request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum AuditOutcome {
-    /// It was done, or accepted to be done.
+    /// Completed or accepted.
     Ok,
-    /// Role, scope or re-authentication refused it.
+    /// Denied because of the role, the scope or missing re-authentication.
     Denied,
-    /// It was tried and failed.
+    /// Attempted and failed.
     Failed,
 }
 
@@ -32,52 +32,52 @@ impl AuditOutcome {
     }
 }
 
-/// One row of the audit trail.
+/// An audit log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AuditEvent {
-    /// Rising number, the paging cursor.
+    /// Increasing sequence number, used as the pagination cursor.
     pub seq: i64,
-    /// When, by the console's clock.
+    /// Time, by the console's clock.
     pub at: Timestamp,
-    /// Who: a user name, `token:<name> (<user>)`, `cli`, or `console`.
+    /// The actor: a user name, `token:<name> (<user>)`, `cli` or `console`.
     pub actor: String,
-    /// Where from: the client's address, or empty.
+    /// The client's address, or empty.
     pub source: String,
-    /// What, as `noun.verb` (`host.trust`, `operation.start`).
+    /// The action, as `noun.verb` (`host.trust`, `operation.start`).
     pub action: String,
-    /// About what, in words (`lab1`, `demo`).
+    /// Name of the affected object (`lab1`, `demo`).
     pub object: String,
-    /// How it ended.
+    /// Outcome.
     pub outcome: AuditOutcome,
-    /// More for a reader: old and new role, plan digest, reason of a denial.
+    /// Details, such as the old and new role, the plan digest or the reason for a denial.
     pub detail: String,
-    /// SHA-256, in hex, over the hash of the row before and this row's own fields; empty where the reader may not see all of them.
+    /// Hex SHA-256 of the previous entry's hash and this entry's fields; empty if the caller cannot view all fields.
     #[serde(default)]
     pub hash: String,
 }
 
-/// Which rows: those that fit all that is said. Words are found whatever their case is.
+/// An audit log filter. Entries must match all conditions. Text matching is case-insensitive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema, utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(default)]
 pub struct AuditFilter {
-    /// A part of who did it.
+    /// Substring of the actor.
     #[cfg_attr(feature = "openapi", param(required = false))]
     pub actor: String,
-    /// A part of what was done (`host.`, `login`).
+    /// Substring of the action (`host.`, `login`).
     #[cfg_attr(feature = "openapi", param(required = false))]
     pub action: String,
-    /// A part of what it was about.
+    /// Substring of the object.
     #[cfg_attr(feature = "openapi", param(required = false))]
     pub object: String,
-    /// How it ended.
+    /// Outcome.
     pub outcome: Option<AuditOutcome>,
-    /// Not before this moment.
+    /// Start time, inclusive.
     pub from: Option<Timestamp>,
-    /// Before this moment.
+    /// End time, exclusive.
     pub until: Option<Timestamp>,
-    /// Words that all stand somewhere in the row.
+    /// Words that must all appear in the entry.
     #[cfg_attr(feature = "openapi", param(required = false))]
     pub text: String,
 }
@@ -109,68 +109,68 @@ impl AuditFilter {
 pub struct AuditPage {
     /// The events.
     pub events: Vec<AuditEvent>,
-    /// Give this as `before` to get the next page; none at the end.
+    /// The `before` value for the next page; null on the last page.
     pub next: Option<i64>,
-    /// The newest row of the whole trail, to be kept elsewhere: `v1:<seq>:<hash>`. Empty while there is no row, and for readers
-    /// who may not see all fields of all rows.
+    /// Anchor of the newest entry, for storing outside the console: `v1:<seq>:<hash>`. Empty if the log is empty, or if
+    /// the caller cannot view all fields of all entries.
     #[serde(default)]
     pub head: String,
-    /// Where rows are sent to, and how that goes.
+    /// Forwarding destinations and their status.
     #[serde(default)]
     pub shipping: Vec<AuditShipping>,
 }
 
-/// A place outside of the console that audit rows are sent to.
+/// An external destination for audit log entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AuditShipping {
-    /// Where: scheme, host and port (a path may hold a secret).
+    /// Scheme, host and port. The path is omitted because it can contain a secret.
     pub target: String,
-    /// The last row that arrived.
+    /// Sequence number of the last delivered entry.
     pub shipped: i64,
-    /// How many rows wait.
+    /// Number of pending entries.
     pub waiting: i64,
-    /// When rows last arrived.
+    /// Time of the last delivery.
     pub at: Option<Timestamp>,
-    /// Why they do not arrive just now; empty while they do.
+    /// The current delivery error; empty if delivery works.
     pub problem: String,
-    /// Since when they do not.
+    /// When delivery started failing.
     pub failing_since: Option<Timestamp>,
 }
 
-/// What a look through the whole chain found.
+/// The result of verifying the hash chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum AuditFinding {
-    /// Every row fits the one before it, and none is missing.
+    /// Intact: every entry matches the previous entry, and none is missing.
     #[default]
     Whole,
-    /// A row, or the hash of one, was changed.
+    /// An entry or its hash was modified.
     Altered,
-    /// Rows were taken out.
+    /// Entries were deleted.
     Missing,
-    /// The end was cut off: the row that the given anchor names is not there any more.
+    /// The log was truncated: the entry named by the anchor no longer exists.
     CutOff,
-    /// Rows fit each other, but the one that the anchor names is another one: the trail was written anew.
+    /// The log was rewritten: the chain is consistent, but the entry named by the anchor differs.
     Rewritten,
 }
 
-/// The answer to whether the audit trail is whole.
+/// The result of an audit log integrity check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AuditVerdict {
-    /// What was found first.
+    /// The first finding.
     pub finding: AuditFinding,
-    /// How many rows were read.
+    /// Number of entries read.
     pub rows: i64,
-    /// The first row that does not fit, or that is missing.
+    /// The first modified or missing entry.
     pub first: Option<i64>,
-    /// The last of those that are missing.
+    /// The last missing entry.
     pub last: Option<i64>,
-    /// The newest row, `v1:<seq>:<hash>`, to be kept elsewhere; empty when there is no row.
+    /// Anchor of the newest entry, for storing outside the console: `v1:<seq>:<hash>`. Empty if the log is empty.
     pub head: String,
-    /// All of it in a sentence.
+    /// One-sentence summary.
     pub text: String,
 }
 

@@ -21,15 +21,15 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How the client and peer URLs are spoken to; a property of the cluster.
+/// The URL scheme of a cluster's client and peer URLs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Scheme {
-    /// Plain text: whoever reaches the ports owns the cluster.
+    /// Unencrypted. Anyone who can reach the ports has full control of the cluster.
     #[default]
     Http,
-    /// Mutual TLS (a later work order installs it).
+    /// Mutual TLS. This release cannot install such a cluster.
     Https,
 }
 
@@ -43,44 +43,44 @@ impl Scheme {
     }
 }
 
-/// How the console reaches a cluster's client ports.
+/// Connection mode: how the console connects to a cluster's client ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Reach {
-    /// Straight to each member's client URL.
+    /// Directly to each member's client URL.
     #[default]
     Direct,
     /// Through each host's SSH connection, so that the client port need not be open to the console.
     Ssh,
 }
 
-/// A member's part in the cluster.
+/// A member's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum MemberRole {
-    /// Votes.
+    /// A voting member.
     Voter,
-    /// Receives the log, does not vote.
+    /// A non-voting member that replicates the log.
     Learner,
 }
 
 /// The reason of a member that was not asked yet, since the console looks.
 pub const NOT_ASKED: &str = "not polled yet";
 
-/// Whether a member answers.
+/// Whether a member responds to polls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "state", from = "FlatReachability")]
 pub enum Reachability {
-    /// It answered the last tick.
+    /// The member responded to the last poll.
     Answering,
-    /// It has not answered since then (or never, since the console looks).
+    /// The member is unreachable, or has not responded since the console started polling.
     Unreachable {
-        /// First missed tick.
+        /// Time of the first failed poll.
         since: Timestamp,
-        /// The reason in words.
+        /// The cause.
         reason: String,
     },
 }
@@ -112,17 +112,17 @@ impl From<FlatReachability> for Reachability {
     }
 }
 
-/// What a member said at its last answer.
+/// The status from a member's last response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberStatus {
-    /// Server version as text (a member may run one this console cannot parse).
+    /// Server version as text, because a member can run a version that the console cannot parse.
     pub version: String,
-    /// Bytes of the database file.
+    /// Database file size in bytes.
     pub db_size: Wide,
-    /// Bytes of it in use.
+    /// Database bytes in use.
     pub db_size_in_use: Wide,
-    /// The leader this member follows; none when it knows none.
+    /// The leader that this member follows; null if it has no leader.
     pub leader: Option<MemberId>,
     /// Raft term.
     pub raft_term: Wide,
@@ -130,49 +130,49 @@ pub struct MemberStatus {
     pub raft_index: Wide,
     /// Applied index.
     pub raft_applied: Wide,
-    /// Revision of the store at the answer.
+    /// Store revision at the time of the response.
     pub revision: Wide,
-    /// `Status.errors`: alarms and "etcdserver: no leader" in etcd's words.
+    /// `Status.errors` as etcd reports them: alarms and "etcdserver: no leader".
     pub errors: Vec<String>,
-    /// How long the answer took, in microseconds.
+    /// Response latency in microseconds.
     pub answer_micros: u32,
 }
 
-/// The etcd unit on a member's host, when the host is known.
+/// The state of the etcd systemd unit on a member's host, if the host is known.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UnitState {
     /// systemd's ActiveState (`active`, `activating`, `failed`, …).
     pub active: String,
-    /// Whether it starts at boot.
+    /// Whether the unit starts at boot.
     pub enabled: bool,
-    /// When it was asked.
+    /// When the state was read.
     pub taken_at: Timestamp,
 }
 
-/// One member of a cluster as shown.
+/// The current state of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberView {
-    /// Member id.
+    /// Member ID.
     pub id: MemberId,
-    /// Name; empty for a member that was added and never started.
+    /// Name; empty for a member that was added but never started.
     pub name: String,
     /// Voter or learner.
     pub role: MemberRole,
     /// Peer URLs.
     pub peer_urls: Vec<String>,
-    /// Client URLs; empty for one that never started.
+    /// Client URLs; empty for a member that never started.
     pub client_urls: Vec<String>,
-    /// The host it runs on, where the console knows it.
+    /// The member's host, if known.
     pub host: Option<HostId>,
-    /// Whether it answers now.
+    /// Whether the member currently responds.
     pub reachability: Reachability,
-    /// Its last answer, kept while it is silent.
+    /// The last reported status, retained while the member is unreachable.
     pub status: Option<MemberStatus>,
-    /// When the last answer came.
+    /// Time of the last response.
     pub last_seen: Option<Timestamp>,
-    /// The unit's state, where known.
+    /// The state of the systemd unit, if known.
     pub unit: Option<UnitState>,
 }
 
@@ -194,45 +194,45 @@ impl MemberView {
     }
 }
 
-/// One whole picture of a cluster.
+/// The complete current state of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterView {
     /// The cluster.
     pub id: ClusterId,
-    /// Its name in the console.
+    /// Cluster name in the console.
     pub name: String,
-    /// Rising number of the view since the console started; a gap means views were skipped, never reordered.
+    /// Sequence number since the console started. A gap means that views were skipped; views are never reordered.
     pub seq: Wide,
-    /// When it was taken.
+    /// When the state was collected.
     pub taken_at: Timestamp,
     /// http or https.
     pub scheme: Scheme,
-    /// How it is reached.
+    /// Connection mode.
     pub reach: Reach,
-    /// etcd's cluster id in hex, once known.
+    /// etcd's cluster ID in hex, if known.
     pub cluster_id_hex: Option<String>,
-    /// All configured members, by name.
+    /// All configured members, sorted by name.
     pub members: Vec<MemberView>,
-    /// The leader most voters agree on in the newest term.
+    /// The leader that most voters report in the latest term.
     pub leader: Option<MemberId>,
-    /// Votes.
+    /// Voter counts and quorum size.
     pub tolerance: Tolerance,
-    /// Alarms in etcd's words (`NOSPACE`, `CORRUPT`), with the member's name.
+    /// etcd alarms (`NOSPACE`, `CORRUPT`), each with the member's name.
     pub alarms: Vec<String>,
     /// Backend quota in bytes as installed, if known.
     pub quota: Option<Wide>,
-    /// When the loss of quorum was first observed; none until then, and again once a quorum is observed.
+    /// When the loss of quorum was first observed; null if none was observed or quorum has been restored.
     pub no_quorum_since: Option<Timestamp>,
     /// The unfinished operation on this cluster, if any.
     pub operation: Option<OperationId>,
-    /// Names of hosts that a rescue went on without and that the console has not reached since: the old etcd there serves old data if it
-    /// starts.
+    /// Names of hosts that a quorum recovery excluded and that are not fenced yet. If etcd starts on one of them, it
+    /// serves stale data.
     #[serde(default)]
     pub unfenced: Vec<String>,
-    /// Milliseconds between two ticks right now.
+    /// Current poll interval in milliseconds.
     pub tick_millis: u32,
-    /// What people noted about it.
+    /// Labels, maintenance window and approval settings.
     #[serde(default)]
     pub notes: ClusterNotes,
 }
@@ -286,99 +286,99 @@ impl ClusterView {
 /// A cluster's row on the fleet page: the whole view, which the page sorts by health.
 pub type FleetEntry = ClusterView;
 
-/// The kind of a thing that happened to a cluster.
+/// The type of a cluster event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterEventKind {
-    /// Another member leads.
+    /// The leader changed.
     LeaderChanged,
-    /// There is no leader.
+    /// The cluster has no leader.
     LeaderLost,
-    /// A member stopped answering.
+    /// A member became unreachable.
     MemberLost,
-    /// A member answers again.
+    /// A member became reachable again.
     MemberBack,
-    /// A member joined the configuration.
+    /// A member was added.
     MemberAdded,
-    /// A member left the configuration.
+    /// A member was removed.
     MemberRemoved,
     /// A learner became a voter.
     MemberPromoted,
     /// An alarm was raised.
     AlarmRaised,
-    /// An alarm went.
+    /// An alarm was cleared.
     AlarmCleared,
     /// Quorum was lost.
     QuorumLost,
-    /// Quorum is there again.
+    /// Quorum was restored.
     QuorumBack,
-    /// The two-person rule was switched on or off.
+    /// The two-person rule was turned on or off.
     RuleChanged,
 }
 
-/// One thing that happened.
+/// A cluster event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterEvent {
-    /// Rising number within the console.
+    /// Increasing sequence number within the console.
     pub seq: i64,
     /// The cluster.
     pub cluster: ClusterId,
-    /// When the console noticed.
+    /// When the console detected the event.
     pub at: Timestamp,
-    /// What.
+    /// Event type.
     pub kind: ClusterEventKind,
-    /// In words: "lab2 leads (term 5)".
+    /// Description of the event.
     pub text: String,
 }
 
-/// What the console keeps about a cluster it manages (no live data).
+/// The stored record of a managed cluster, without live data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterRecord {
-    /// Id.
+    /// ID.
     pub id: ClusterId,
-    /// Name, unique.
+    /// Unique name.
     pub name: String,
     /// http or https.
     pub scheme: Scheme,
-    /// How it is reached.
+    /// Connection mode.
     pub reach: Reach,
-    /// Version it was installed with, or ran when it was adopted.
+    /// etcd version at the time of installation or adoption.
     pub version: Version,
-    /// `initial-cluster-token`; empty for an adopted cluster that does not tell it.
+    /// `initial-cluster-token`; empty if it is unknown for an adopted cluster.
     pub token: String,
-    /// Quota in bytes; 0 where it is not known.
+    /// Backend quota in bytes; 0 if unknown.
     pub quota: Wide,
-    /// Where its members are expected.
+    /// The members in the console's inventory.
     pub members: Vec<ClusterMemberRecord>,
-    /// When it came under management.
+    /// When the cluster was added to the console.
     pub created_at: Timestamp,
-    /// Somebody else installed it, so that its files need not be the guide's.
+    /// Whether the cluster was adopted. Its files can differ from the default layout.
     #[serde(default)]
     pub adopted: bool,
-    /// What it wants from its clients, sealed.
+    /// ID of the encrypted client credentials.
     #[serde(default)]
     pub access: Option<SecretId>,
 }
 
-/// One expected member of a recorded cluster.
+/// A member in the console's inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterMemberRecord {
     /// Member name.
     pub name: String,
-    /// Host it runs on; none where the console knows no host of that address.
+    /// The member's host; null if no registered host has its address.
     pub host: Option<HostId>,
     /// Client URL.
     pub client_url: String,
     /// Peer URL.
     pub peer_url: String,
-    /// Data directory; empty where it is not known.
+    /// Data directory; empty if unknown.
     #[serde(default)]
     pub data_dir: String,
-    /// How etcd lies on its host.
+    /// The etcd unit and configuration file on the host.
     #[serde(default)]
     pub layout: Layout,
 }

@@ -17,48 +17,48 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct SeenFile {
     /// Path.
     pub path: String,
-    /// `owner:group mode`; empty when it could not be seen.
+    /// `owner:group mode`; empty if it could not be read.
     pub ownership: String,
-    /// Its text, at most 64 KiB.
+    /// Content, at most 64 KiB.
     pub text: String,
-    /// What a repair makes of it; empty when it is as expected.
+    /// The changes that a repair would make; empty if the file has no drift.
     pub diff: Vec<DiffLine>,
 }
 
-/// One difference.
+/// A difference from the expected configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Drift {
-    /// A setting, `unit`, `drop-in`, `owner`, `enabled`, `version`.
+    /// A setting name, or `unit`, `drop-in`, `owner`, `enabled` or `version`.
     pub what: String,
-    /// What is there; empty for nothing.
+    /// The actual value; empty if absent.
     pub found: String,
-    /// What is expected.
+    /// The expected value.
     pub expected: String,
-    /// Whether the operation `repair_drift` mends it.
+    /// Whether the `repair_drift` operation can repair it.
     pub repairable: bool,
 }
 
-/// One member's side of a cluster's configuration.
+/// The configuration of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberConfig {
     /// The member.
     pub id: MemberId,
-    /// Its name.
+    /// Member name.
     pub name: String,
-    /// Its host.
+    /// The member's host.
     pub host: Option<HostId>,
-    /// Why nothing of it is seen; empty when it is.
+    /// Why the configuration could not be read; empty on success.
     pub problem: String,
-    /// What the console leaves alone there, and why; empty when it understands all of it.
+    /// Why the console cannot manage this member's service or files; empty if it can manage both.
     #[serde(default)]
     pub not_here: String,
-    /// etcd.conf, the unit, its drop-in: those that are there.
+    /// etcd.conf, the unit and its drop-in, if they exist.
     pub files: Vec<SeenFile>,
-    /// Settings that stand in the unit and that etcd ignores, because it is started with `--config-file`.
+    /// Settings in the unit that etcd ignores because it is started with `--config-file`.
     pub dead: Vec<String>,
-    /// Differences; empty when all is as expected.
+    /// Differences from the expected configuration; empty if there are none.
     pub drift: Vec<Drift>,
 }
 

@@ -10,20 +10,20 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// When the console's database is copied by itself, as it is given.
+/// Settings of the console backup schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewConsoleSchedule {
-    /// Where copies go.
+    /// Destination backup storage.
     pub vault: VaultId,
-    /// Minute, hour, day of month, month, day of week: `0 3 * * *`.
+    /// Cron expression (minute, hour, day of month, month, day of week), such as `0 3 * * *`.
     pub cron: String,
-    /// In which the line is read: `Europe/Berlin`, `UTC`.
+    /// Time zone of the cron expression, such as `Europe/Berlin` or `UTC`.
     pub time_zone: String,
-    /// How many of the newest good copies in the vault are kept.
+    /// Number of most recent successful backups to keep in the backup storage.
     pub keep: u32,
-    /// Whether it is on.
+    /// Whether the schedule is enabled.
     pub enabled: bool,
 }
 
@@ -40,41 +40,41 @@ impl NewConsoleSchedule {
     }
 }
 
-/// When the console's database is copied by itself.
+/// The console backup schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsoleSchedule {
-    /// What was given.
+    /// Schedule settings.
     pub given: NewConsoleSchedule,
-    /// When it begins next; none while it is off.
+    /// Time of the next run; null if disabled.
     pub next_at: Option<Timestamp>,
-    /// When it last began.
+    /// Start time of the last run.
     pub last_at: Option<Timestamp>,
 }
 
-/// A copy of the console's database.
+/// A backup of the console's database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsoleBackup {
-    /// Its id.
+    /// ID.
     pub id: ConsoleBackupId,
-    /// The vault it is in; none where the command line wrote it elsewhere.
+    /// The backup storage; null if the CLI wrote the backup elsewhere.
     pub vault: Option<VaultId>,
-    /// Its name in the vault; or where it was written to.
+    /// Name in the backup storage, or the path that the backup was written to.
     pub name: String,
-    /// How far it is.
+    /// State.
     pub state: SnapshotState,
-    /// When it was begun.
+    /// Start time.
     pub at: Timestamp,
-    /// Who wanted it.
+    /// Who requested the backup.
     pub actor: String,
-    /// Bytes of the file.
+    /// File size in bytes.
     pub bytes: Wide,
-    /// SHA-256 of the file in hex, before any encryption; empty until it is good.
+    /// Hex SHA-256 of the file before encryption; empty until the backup succeeds.
     pub sha256: String,
-    /// Whether it is encrypted where it lies.
+    /// Whether the stored file is encrypted.
     pub encrypted: bool,
-    /// Why it failed; empty if it did not.
+    /// Error message; empty unless the backup failed.
     pub problem: String,
 }
 
@@ -89,17 +89,17 @@ pub struct ConsoleBackupManifest {
     pub schema: i64,
 }
 
-/// How the copies stand.
+/// The status of console backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsoleBackupHealth {
-    /// When the newest good one was begun.
+    /// Start time of the latest successful backup.
     pub last_good: Option<Timestamp>,
-    /// When the schedule last began one, and will begin the next; none while it is off.
+    /// Times of the last and the next scheduled run; empty if the schedule is disabled.
     pub due: Vec<Timestamp>,
-    /// Why the newest try failed; empty if it did not.
+    /// Error of the latest attempt; empty unless it failed.
     pub problem: String,
-    /// Whether a schedule is on.
+    /// Whether the schedule is enabled.
     pub scheduled: bool,
 }
 
@@ -129,27 +129,27 @@ impl ConsoleBackupHealth {
     }
 }
 
-/// That this database was brought back from a copy.
+/// The restore of the console's database from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Restored {
-    /// When it was brought back.
+    /// Time of the restore.
     pub at: Timestamp,
-    /// When the copy was made.
+    /// Time of the backup.
     pub backup_of: Timestamp,
 }
 
-/// All there is to say about copies of the console's database.
+/// Console backups with their schedule and status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsoleBackups {
-    /// When they are made by themselves; none where nobody ever said.
+    /// The schedule; null if it was never configured.
     pub schedule: Option<ConsoleSchedule>,
-    /// How they stand.
+    /// Backup status.
     pub health: ConsoleBackupHealth,
-    /// The newest ones, newest first.
+    /// Recent backups, newest first.
     pub backups: Vec<ConsoleBackup>,
-    /// From which copy this database was brought back, if it was.
+    /// The backup that this database was restored from, if any.
     pub restored: Option<Restored>,
 }
 

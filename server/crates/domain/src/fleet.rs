@@ -16,20 +16,20 @@ const LABELS_MAX: usize = 20;
 /// The most characters of a label's key, and of its value.
 const PART_MAX: usize = 63;
 
-/// What people noted about a cluster.
+/// The labels, maintenance window and approval settings of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterNotes {
-    /// Labels as `key=value`, each key once, in order.
+    /// Sorted `key=value` labels with unique keys.
     #[serde(default)]
     pub labels: Vec<String>,
-    /// Its maintenance that goes on or is to come. One whose time is over may still be here for some seconds.
+    /// The active or planned maintenance window. An expired window can remain for a few seconds.
     #[serde(default)]
     pub maintenance: Option<Maintenance>,
-    /// Whether it has the two-person rule.
+    /// Whether the two-person rule is enabled.
     #[serde(default)]
     pub two_persons: bool,
-    /// How many requests wait for a second person.
+    /// Number of open approval requests.
     #[serde(default)]
     pub requests: u32,
 }

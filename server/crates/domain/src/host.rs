@@ -18,7 +18,7 @@ pub const USUAL_DATA_DIR: &str = "/var/lib/etcd";
 /// The ports, for clients and for peers, that it is looked at for (the guide's).
 pub const USUAL_PORTS: [u16; 2] = [2379, 2380];
 
-/// How root is reached on a host.
+/// How the SSH login becomes root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -28,11 +28,11 @@ pub enum Elevation {
     Root,
     /// `sudo` without a password.
     Sudo,
-    /// `sudo` with a password that is kept sealed.
+    /// `sudo` with a password that is stored encrypted.
     SudoPassword,
 }
 
-/// A host's public key as offered at first contact.
+/// A host key, as presented on the first connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostKey {
@@ -44,29 +44,29 @@ pub struct HostKey {
     pub public_key: String,
 }
 
-/// Whether a host may be connected to.
+/// The trust state of a host key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "state", from = "FlatTrust")]
 pub enum Trust {
-    /// Keys were fetched and wait for a person; empty while the host has not been reached.
+    /// The host keys await verification.
     Waiting {
-        /// What the host offered.
+        /// The keys that the host presented; empty until the host has been reached.
         offered: Vec<HostKey>,
     },
-    /// A person trusted these keys, or an authority that signed one of them.
+    /// A user trusted these keys, or a CA that signed one of them.
     Trusted {
-        /// The pinned keys; where an authority is trusted, what the host showed last: those may change.
+        /// The pinned keys. With a CA, the keys that the host last presented, which can change.
         keys: Vec<HostKey>,
-        /// The authority whose certificate the host has to show; none where the keys themselves are pinned.
+        /// The CA whose certificate the host must present; null if the keys are pinned.
         #[serde(default)]
         ca: Option<HostCaId>,
     },
-    /// The host offers another key than the pinned one: nothing is sent to it until a person decides.
+    /// The host key differs from the pinned key. Connections are blocked until a user resolves the mismatch.
     Changed {
         /// The pinned keys.
         pinned: Vec<HostKey>,
-        /// What it offers now.
+        /// The keys that the host now presents.
         offered: Vec<HostKey>,
     },
 }
@@ -104,23 +104,23 @@ impl From<FlatTrust> for Trust {
     }
 }
 
-/// What the last contact with a host came to.
+/// The result of the last connection to a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "state", from = "FlatContact")]
 pub enum Contact {
-    /// Not tried since it was added.
+    /// No connection has been attempted.
     Never,
-    /// It answered.
+    /// The connection succeeded.
     Ok {
-        /// When.
+        /// Time of the connection.
         at: Timestamp,
     },
-    /// It did not.
+    /// The connection failed.
     Failed {
-        /// When.
+        /// Time of the attempt.
         at: Timestamp,
-        /// Why, and what to do, in words.
+        /// The cause and the suggested fix.
         reason: String,
     },
 }
@@ -157,40 +157,40 @@ impl From<FlatContact> for Contact {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostSummary {
-    /// Id.
+    /// ID.
     pub id: HostId,
-    /// Name in the console, unique; the address if none was given.
+    /// Unique name in the console; defaults to the address.
     pub name: String,
-    /// Where SSH connects to.
+    /// SSH address.
     pub address: String,
     /// SSH port.
     pub port: u16,
-    /// Login.
+    /// SSH login name.
     pub user: String,
-    /// The host that it is reached through; none when the console dials it itself.
+    /// The jump host; null for a direct connection.
     #[serde(default)]
     pub jump: Option<HostId>,
-    /// The key that its login is entered with; none is the console's own.
+    /// The SSH key used to log in; null for the console's key.
     #[serde(default)]
     pub key: Option<SshKeyId>,
-    /// Labels as `key=value`, each key once, in order.
+    /// Sorted `key=value` labels with unique keys.
     #[serde(default)]
     pub labels: Vec<String>,
-    /// How root is reached.
+    /// How the login becomes root.
     pub elevation: Elevation,
-    /// Whether a sudo password is kept.
+    /// Whether a sudo password is stored.
     pub has_password: bool,
-    /// Whether it may be connected to.
+    /// Trust state of the host key.
     pub trust: Trust,
-    /// Last contact.
+    /// Result of the last connection.
     pub contact: Contact,
-    /// Facts of the last successful check.
+    /// Facts from the last successful check.
     pub facts: Option<HostFacts>,
-    /// The cluster it carries a member of.
+    /// The cluster that has a member on this host.
     pub cluster: Option<ClusterId>,
-    /// The unfinished operation that claims it.
+    /// The unfinished operation that locks this host.
     pub operation: Option<OperationId>,
-    /// When it was added.
+    /// When the host was added.
     pub created_at: Timestamp,
 }
 
@@ -206,11 +206,11 @@ impl HostSummary {
     }
 }
 
-/// What one host said about itself.
+/// Facts collected from a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostFacts {
-    /// When it was asked.
+    /// Collection time.
     pub taken_at: Timestamp,
     /// `hostname`.
     pub hostname: String,
@@ -218,11 +218,11 @@ pub struct HostFacts {
     pub os: String,
     /// `uname -m`.
     pub machine: String,
-    /// The architecture as etcd's releases name it; none for others.
+    /// The architecture as named in etcd releases; null if unsupported.
     pub arch: Option<Arch>,
     /// `uname -r`.
     pub kernel: String,
-    /// `systemctl --version`'s number; none without systemd as PID 1.
+    /// systemd version; null if systemd is not PID 1.
     pub systemd: Option<u32>,
     /// Logical processors.
     pub cpus: u32,
@@ -234,33 +234,33 @@ pub struct HostFacts {
     pub selinux_config: String,
     /// Host clock minus console clock in milliseconds, corrected by half the round trip.
     pub clock_offset_millis: i64,
-    /// Whether root was reached (directly or by sudo).
+    /// Whether the login has root access, directly or through sudo.
     pub root: bool,
-    /// Bytes free where the data directory would be.
+    /// Free bytes in the data directory's file system.
     pub data_free: Wide,
-    /// Size of that file system in bytes; 0 in facts from before it was kept.
+    /// Size of that file system in bytes; 0 in older facts that did not record it.
     #[serde(default)]
     pub data_size: Wide,
-    /// Bytes free in /usr/bin's file system.
+    /// Free bytes in the file system of /usr/bin.
     pub bin_free: Wide,
-    /// `curl` is there.
+    /// Whether `curl` is installed.
     pub curl: bool,
-    /// `tar` and `gzip` are there.
+    /// Whether `tar` and `gzip` are installed.
     pub tar: bool,
-    /// What there is of etcd already.
+    /// The existing etcd installation.
     pub etcd: EtcdFacts,
-    /// Listening TCP ports among those etcd would use, with the process's name when known.
+    /// etcd ports that already have a TCP listener, with the process name if known.
     pub ports_in_use: Vec<PortInUse>,
-    /// Own IP addresses (no loopback, no link-local).
+    /// The host's IP addresses, excluding loopback and link-local addresses.
     pub addresses: Vec<String>,
-    /// Write latency of the data disk, when measured.
+    /// Write latency of the data disk, if measured.
     pub disk: Option<DiskLatency>,
-    /// What its package manager has of etcd, when it was asked.
+    /// etcd packages known to the package manager, if queried.
     #[serde(default)]
     pub packages: Option<Packages>,
 }
 
-/// What there is of etcd on a host.
+/// The existing etcd installation on a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct EtcdFacts {
@@ -268,27 +268,27 @@ pub struct EtcdFacts {
     pub binary_version: Option<Version>,
     /// Which of etcd, etcdctl, etcdutl are in /usr/bin, with the SHA-256 of each in hex.
     pub binaries: Vec<(String, String)>,
-    /// ActiveState of etcd.service; none without such a unit.
+    /// ActiveState of etcd.service; null if the unit does not exist.
     pub unit_active: Option<String>,
     /// Whether the unit is enabled.
     pub unit_enabled: bool,
-    /// LoadState of etcd.service as `systemctl show` says it (`loaded`, `masked`, `bad-setting` …); none without such a
-    /// unit.
+    /// LoadState of etcd.service from `systemctl show` (`loaded`, `masked`, `bad-setting` …); null if the unit does not
+    /// exist.
     #[serde(default)]
     pub unit_load: Option<String>,
-    /// FragmentPath of etcd.service: the file that systemd reads as the unit; none without one.
+    /// FragmentPath of etcd.service, the unit file that systemd loads; null if there is none.
     #[serde(default)]
     pub unit_path: Option<String>,
-    /// Files of etcd.service.d that change the unit: DropInPaths, and those that wait for a unit of this name.
+    /// Drop-in files in etcd.service.d: DropInPaths, and files that will apply once the unit exists.
     #[serde(default)]
     pub unit_drop_ins: Vec<String>,
-    /// Whether a process named etcd runs.
+    /// Whether a process named etcd is running.
     pub running: bool,
     /// The user etcd exists.
     pub user_exists: bool,
     /// The data directory exists.
     pub data_dir_exists: bool,
-    /// It holds `member/` (or a WAL): never touched.
+    /// The data directory contains `member/` or a WAL. The console never overwrites this data.
     pub data_dir_has_member: bool,
     /// The data directory is a mount point.
     pub data_dir_is_mount: bool,
@@ -298,10 +298,10 @@ pub struct EtcdFacts {
     pub conf: Option<String>,
     /// Content of /usr/lib/systemd/system/etcd.service, at most 64 KiB.
     pub unit: Option<String>,
-    /// Content of /etc/systemd/system/etcd.service, at most 64 KiB: it hides the other.
+    /// Content of /etc/systemd/system/etcd.service, at most 64 KiB. This file overrides `unit`.
     #[serde(default)]
     pub local_unit: Option<String>,
-    /// Whether /usr/lib/systemd/system/etcd.service belongs to a package, and with it the binaries.
+    /// Whether /usr/lib/systemd/system/etcd.service, and therefore the binaries, belong to a package.
     #[serde(default)]
     pub packaged: bool,
     /// Content of /etc/systemd/system/etcd.service.d/quorate.conf, at most 64 KiB.
@@ -327,21 +327,21 @@ impl EtcdFacts {
 pub struct PortInUse {
     /// Port.
     pub port: u16,
-    /// Process name, if it could be seen.
+    /// Process name, if known.
     pub process: Option<String>,
 }
 
-/// Latency of 50 writes of 2 KiB with dsync in a directory's file system, as etcd's WAL writes.
+/// Latency of 50 synchronous (dsync) writes of 2 KiB, similar to etcd's WAL writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DiskLatency {
-    /// Mean, microseconds.
+    /// Mean latency in microseconds.
     pub mean_micros: u32,
-    /// Worst, microseconds.
+    /// Maximum latency in microseconds.
     pub max_micros: u32,
-    /// How many writes.
+    /// Number of writes.
     pub writes: u32,
-    /// The directory in whose file system it was measured; facts from before this was kept are of the usual one.
+    /// The directory whose file system was measured; `/var/lib/etcd` in older facts that did not record it.
     #[serde(default = "usual_data_dir")]
     pub dir: String,
 }
@@ -357,16 +357,16 @@ impl DiskLatency {
     }
 }
 
-/// Whether one host reaches another's port.
+/// Whether a host can reach a port on another host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PortReach {
-    /// Something listens there.
+    /// The port is open.
     Open,
-    /// Refused: nothing listens yet, and nothing filters.
+    /// Connection refused: the port has no listener yet and is not filtered.
     Refused,
-    /// No answer in time: a firewall is likely.
+    /// Timed out, probably because of a firewall.
     Filtered,
     /// No route, or the name does not resolve.
     NoRoute,
@@ -379,22 +379,22 @@ impl PortReach {
     }
 }
 
-/// One line of "add hosts".
+/// A host to register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NewHost {
     /// `user@address:port`.
     pub target: String,
-    /// Name; the address if empty.
+    /// Name; defaults to the address if empty.
     #[serde(default)]
     pub name: String,
-    /// How root is reached; guessed from the login (root → root, else sudo) if left out.
+    /// How the login becomes root. The default is `root` for the root login, otherwise `sudo`.
     #[serde(default)]
     pub elevation: Option<Elevation>,
-    /// The registered host that it is reached through; directly if left out.
+    /// A registered jump host. Omit it for a direct connection.
     #[serde(default)]
     pub jump: Option<HostId>,
-    /// The key that its login is entered with; the console's own if left out.
+    /// The SSH key used to log in. Omit it for the console's key.
     #[serde(default)]
     pub key: Option<SshKeyId>,
     /// Labels as `key=value`.
@@ -402,7 +402,7 @@ pub struct NewHost {
     pub labels: Vec<String>,
 }
 
-/// The console's own SSH key, as a person installs it on hosts.
+/// The console's public SSH key, for installation on hosts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsoleKey {
@@ -410,18 +410,18 @@ pub struct ConsoleKey {
     pub public_key: String,
     /// `SHA256:…`.
     pub fingerprint: String,
-    /// A shell line that adds it to the login's authorized_keys.
+    /// A shell command that adds the key to the login's authorized_keys.
     pub one_liner: String,
 }
 
-/// What became of the console's public key on a host that a password opened.
+/// The result of installing the console's public key with a password login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum KeyPlaced {
-    /// It is in the login's authorized_keys now.
+    /// The key was added to the login's authorized_keys.
     Added,
-    /// It was there already; nothing was changed.
+    /// The key was already present; nothing was changed.
     Present,
 }
 

@@ -5,60 +5,61 @@
 use crate::{ids::HostCaId, ssh_key::PublicHalf, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// An authority whose certificates hosts are trusted by.
+/// A trusted SSH host certificate authority (CA).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostCa {
-    /// Id.
+    /// ID.
     pub id: HostCaId,
-    /// Its name in the console, unique.
+    /// Unique name in the console.
     pub name: String,
-    /// The addresses that it may vouch for, as in known_hosts: `*.db.example,10.0.*`.
+    /// The address patterns that the CA is trusted for, as in known_hosts: `*.db.example,10.0.*`.
     pub patterns: String,
-    /// Its public key.
+    /// The CA's public key.
     pub key: PublicHalf,
-    /// Names of the hosts that are trusted by it.
+    /// Names of the hosts that are trusted through this CA.
     pub hosts: Vec<String>,
-    /// When it was added.
+    /// When the CA was added.
     pub created_at: Timestamp,
 }
 
-/// An authority to be trusted.
+/// An SSH host CA to trust.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewHostCa {
-    /// What it is called here.
+    /// Name in the console.
     pub name: String,
-    /// The addresses that it may vouch for, separated by commas: `*` and `?` stand for any letters, `!` leaves some out.
+    /// Comma-separated address patterns that the CA is trusted for. `*` and `?` are wildcards, and `!` negates a
+    /// pattern.
     pub patterns: String,
-    /// The line of its public key file: `ssh-ed25519 AAAA…`.
+    /// The CA's public key line: `ssh-ed25519 AAAA…`.
     pub public_key: String,
 }
 
-/// Lines of a known_hosts file that a person pasted.
+/// known_hosts entries to import.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KnownHostsLines {
-    /// The lines, in any form that ssh reads: hashed names, ports, patterns and `@revoked` too.
+    /// Entries in any format that ssh accepts, including hashed names, ports, patterns and `@revoked`.
     pub known_hosts: String,
-    /// Whether the authorities of `@cert-authority` lines are trusted from now on.
+    /// Whether to trust the CAs in `@cert-authority` lines.
     #[serde(default)]
     pub host_cas: bool,
 }
 
-/// What became of hosts by pasted lines; names of hosts.
+/// The result of a known_hosts import.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LinesTaken {
-    /// They show a key that the lines name, and are trusted now.
+    /// Names of hosts whose key matches an entry. These hosts are now trusted.
     pub trusted: Vec<String>,
-    /// They show another key than the lines name, or one that these revoke: nothing is sent to them.
+    /// Names of hosts whose key differs from the entries or is revoked. Connections to them are blocked.
     pub refused: Vec<String>,
-    /// They have not shown a key yet: it is held against the lines when they do.
+    /// Names of hosts that have not presented a key yet. Their keys will be checked against the entries.
     pub waiting: Vec<String>,
-    /// Names of authorities that are trusted from now on.
+    /// Names of the newly trusted CAs.
     pub host_cas: Vec<String>,
 }
 

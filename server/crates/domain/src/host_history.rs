@@ -11,57 +11,57 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// What kind of event.
+/// The type of a host event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HostEventKind {
-    /// It was registered.
+    /// The host was registered.
     Added,
-    /// Its key was trusted.
+    /// The host key was trusted.
     Trusted,
-    /// Its trust was taken away.
+    /// Trust in the host key was revoked.
     Distrusted,
-    /// It offers another key than the trusted one.
+    /// The host key differs from the trusted key.
     KeyChanged,
-    /// It offers the trusted key again.
+    /// The host presents the trusted key again.
     KeyBack,
-    /// Its name, or how it is reached and entered, was changed.
+    /// The name or the connection settings changed.
     Edited,
-    /// Its labels were changed.
+    /// The labels changed.
     Labelled,
-    /// Its sudo password was kept or dropped.
+    /// The sudo password was stored or removed.
     Password,
-    /// It was not reached any more.
+    /// The host became unreachable.
     Lost,
-    /// It was reached again.
+    /// The host became reachable again.
     Back,
-    /// The machine or its system is another than before.
+    /// The hardware or the operating system changed.
     Machine,
-    /// Its etcd is another than before.
+    /// The installed etcd version changed.
     Etcd,
-    /// An operation worked on it.
+    /// An operation ran on the host.
     Operation,
 }
 
-/// One event.
+/// A host event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostEvent {
-    /// Its place in the history; older events are asked for with it.
+    /// Pagination cursor for requesting older events.
     pub mark: String,
-    /// When; for an operation when it was started.
+    /// Event time; for an operation, its start time.
     pub at: Timestamp,
-    /// What kind.
+    /// Event type.
     pub kind: HostEventKind,
-    /// Who did it; empty for what the console noticed.
+    /// The actor; empty for events that the console detected.
     pub actor: String,
-    /// In words.
+    /// Description.
     pub text: String,
-    /// The operation that it tells of.
+    /// The related operation.
     #[serde(default)]
     pub operation: Option<OperationId>,
-    /// How that operation stands.
+    /// The state of that operation.
     #[serde(default)]
     pub state: Option<OperationState>,
 }

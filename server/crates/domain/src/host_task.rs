@@ -8,52 +8,53 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A removed member whose host did not answer: once it is back its etcd is stopped and disabled, its data set aside.
+/// Pending cleanup for a removed member whose host was unreachable. When the host is reachable again, etcd is stopped
+/// and disabled, and its data is moved aside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostTask {
-    /// Id.
+    /// ID.
     pub id: HostTaskId,
     /// The host.
     pub host: HostId,
-    /// Its name now.
+    /// Current host name.
     pub host_name: String,
-    /// The cluster that the member left.
+    /// The cluster that the member was removed from.
     pub cluster: ClusterId,
-    /// Its name then.
+    /// Cluster name at the time of the removal.
     pub cluster_name: String,
     /// The member's name.
     pub member: String,
-    /// Its peer URL.
+    /// The member's peer URL.
     pub peer_url: String,
-    /// Its data directory.
+    /// The member's data directory.
     pub data_dir: String,
-    /// How its etcd lies there.
+    /// The etcd unit and configuration file on the host.
     pub layout: Layout,
-    /// `initial-cluster-token` of the cluster; empty where it is not known.
+    /// `initial-cluster-token` of the cluster; empty if unknown.
     #[serde(default)]
     pub cluster_token: String,
-    /// Names what is set aside: `member/` goes to `aside-<token>` in the data directory.
+    /// Unique name for the saved data: `member/` is moved to `aside-<token>` in the data directory.
     pub token: String,
-    /// The operation that removed the member, or went on without it.
+    /// The operation that removed or excluded the member.
     pub left_by: OperationId,
-    /// It is a fence: a rescue went on without a member that nobody could reach, whose old etcd may serve old data once it is
-    /// back. Whatever it says then, it is stopped.
+    /// Whether the task fences a member that a quorum recovery excluded. Its etcd could serve stale data, so it is
+    /// stopped regardless of the state that it reports.
     #[serde(default)]
     pub rescued: bool,
-    /// The last operation that set about it; the console does so once by itself.
+    /// The last operation that attempted the task. The console makes one automatic attempt.
     pub attempt: Option<OperationId>,
-    /// Why the console left it alone when the host was back, in words; empty if nothing is wrong.
+    /// Why the console did not run the task when the host became reachable; empty if there is no problem.
     pub problem: String,
-    /// Since when it is open.
+    /// Creation time.
     pub created_at: Timestamp,
 }
 
-/// Parameters of the kind `finish_removal`.
+/// Parameters of `finish_removal`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FinishRemovalParams {
-    /// The task. Everything else is the task's: nobody names another directory to be set aside.
+    /// The cleanup task. All other values, including the data directory, come from the task.
     pub task: HostTaskId,
 }

@@ -53,24 +53,24 @@ macro_rules! text_id {
     };
 }
 
-text_id!(/** A cluster under management. */ ClusterId, "c-");
-text_id!(/** A server reached by SSH. */ HostId, "h-");
-text_id!(/** A key that hosts are entered with. */ SshKeyId, "sk-");
-text_id!(/** An authority that signs keys of hosts. */ HostCaId, "ca-");
-text_id!(/** Something still to be done on a host. */ HostTaskId, "ht-");
-text_id!(/** A durable, reviewed change. */ OperationId, "op-");
-text_id!(/** A request for a second person's approval. */ ApprovalId, "ap-");
-text_id!(/** A person (or script owner) who logs in. */ UserId, "u-");
-text_id!(/** An API token. */ TokenId, "t-");
-text_id!(/** A browser session, as lists name it; it proves nothing. */ SessionId, "se-");
-text_id!(/** What the console keeps of an overwritten or deleted key. */ KeyUndoId, "ku-");
-text_id!(/** A file of keys that the console keeps. */ KeyFileId, "kf-");
-text_id!(/** A place where snapshots are kept. */ VaultId, "v-");
-text_id!(/** A snapshot. */ SnapshotId, "sn-");
-text_id!(/** When snapshots of a cluster are taken. */ ScheduleId, "sc-");
-text_id!(/** A restore that was tried out. */ DrillId, "dr-");
-text_id!(/** A copy of the console's own database. */ ConsoleBackupId, "cb-");
-text_id!(/** A sealed secret; parameters of operations hold these, never the secret. */ SecretId, "s-");
+text_id!(/** ID of a managed cluster. */ ClusterId, "c-");
+text_id!(/** ID of a host. */ HostId, "h-");
+text_id!(/** ID of an SSH key. */ SshKeyId, "sk-");
+text_id!(/** ID of an SSH host certificate authority. */ HostCaId, "ca-");
+text_id!(/** ID of a pending host cleanup task. */ HostTaskId, "ht-");
+text_id!(/** ID of an operation. */ OperationId, "op-");
+text_id!(/** ID of an approval request. */ ApprovalId, "ap-");
+text_id!(/** ID of a user or service account. */ UserId, "u-");
+text_id!(/** ID of an API token. */ TokenId, "t-");
+text_id!(/** ID of a browser session. It is not a credential. */ SessionId, "se-");
+text_id!(/** ID of an undo record for an overwritten or deleted key. */ KeyUndoId, "ku-");
+text_id!(/** ID of a stored key file. */ KeyFileId, "kf-");
+text_id!(/** ID of a backup storage location. */ VaultId, "v-");
+text_id!(/** ID of a snapshot. */ SnapshotId, "sn-");
+text_id!(/** ID of a snapshot schedule. */ ScheduleId, "sc-");
+text_id!(/** ID of a restore drill. */ DrillId, "dr-");
+text_id!(/** ID of a console backup. */ ConsoleBackupId, "cb-");
+text_id!(/** ID of an encrypted secret. Operation parameters contain this ID, never the secret. */ SecretId, "s-");
 
 /// The text is not an id of the wanted type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 
-/// Where the binaries come from.
+/// The source of the etcd binaries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "from")]
@@ -21,11 +21,12 @@ pub enum BinarySource {
     /// Each host downloads the archive from the download URL.
     #[default]
     Download,
-    /// The console downloads it once, verifies it, and pushes it to the hosts (hosts without internet).
+    /// The console downloads and verifies the archive once, then uploads it to the hosts. For hosts without internet
+    /// access.
     Push,
-    /// The wanted version is in /usr/bin on every host already.
+    /// The requested version is already in /usr/bin on every host.
     Installed,
-    /// Each host's package manager (apt, dnf) installs it, and holds it at that version.
+    /// Each host's package manager (apt, dnf) installs etcd and holds it at that version.
     Package,
 }
 
@@ -36,60 +37,61 @@ impl BinarySource {
     }
 }
 
-/// One member to be.
+/// A new member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct InstallMember {
     /// The host.
     pub host: HostId,
-    /// Member name; the host's name if empty.
+    /// Member name; defaults to the host's name if empty.
     #[serde(default)]
     pub name: String,
-    /// The IP address its peers and clients use; the host's own if empty.
+    /// The IP address for peers and clients; defaults to the host's address if empty.
     #[serde(default)]
     pub address: String,
 }
 
-/// Parameters of the kind `install_cluster`. Everything but `name` and `members` has a default.
+/// Parameters of `install_cluster`. Only `name` and `members` are required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct InstallParams {
     /// The cluster's name in the console.
     pub name: String,
-    /// Its members.
+    /// The members.
     pub members: Vec<InstallMember>,
-    /// etcd's version.
+    /// etcd version.
     #[serde(default = "default_version")]
     pub version: Version,
-    /// Where binaries come from.
+    /// Source of the binaries.
     #[serde(default)]
     pub source: BinarySource,
-    /// Base of the download URL, upstream's layout below it; the console's setting if empty.
+    /// Base download URL, with the upstream release layout; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
     /// Data directory.
     #[serde(default = "default_data_dir")]
     pub data_dir: String,
-    /// Port for clients.
+    /// Client port.
     #[serde(default = "default_client_port")]
     pub client_port: u16,
-    /// Port for peers.
+    /// Peer port.
     #[serde(default = "default_peer_port")]
     pub peer_port: u16,
     /// `initial-cluster-token`; generated if empty.
     #[serde(default)]
     pub token: String,
-    /// http in this release.
+    /// URL scheme. This release supports only `http`.
     #[serde(default)]
     pub scheme: Scheme,
-    /// How the console reaches the client ports.
+    /// Connection mode for the client ports.
     #[serde(default)]
     pub reach: Reach,
     /// `quota-backend-bytes`.
     #[serde(default = "default_quota")]
     pub quota: Wide,
-    /// Hours of history that periodic auto-compaction keeps; 0 switches it off (for Kubernetes, which compacts itself).
+    /// Retention of periodic auto-compaction in hours. 0 disables it, for example for Kubernetes, which runs its own
+    /// compaction.
     #[serde(default = "default_compaction")]
     pub auto_compaction_hours: u32,
     /// `heartbeat-interval` in milliseconds.
@@ -98,7 +100,7 @@ pub struct InstallParams {
     /// `election-timeout` in milliseconds.
     #[serde(default = "default_election")]
     pub election_millis: u32,
-    /// `snapshot-count`; the version's default if left out.
+    /// `snapshot-count`; the version's default if omitted.
     #[serde(default)]
     pub snapshot_count: Option<u32>,
 }

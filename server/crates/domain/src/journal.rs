@@ -5,18 +5,18 @@
 use crate::{ids::HostId, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// How grave a line is, worst last.
+/// Log level, in increasing order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LineLevel {
-    /// For developers.
+    /// Debug message.
     Debug,
-    /// In the course of things.
+    /// Informational message.
     Info,
-    /// Something to know of.
+    /// Warning.
     Warn,
-    /// Something failed.
+    /// Error.
     Error,
 }
 
@@ -35,61 +35,61 @@ impl LineLevel {
     }
 }
 
-/// One line of a member's journal.
+/// A line of a member's systemd journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct JournalLine {
-    /// When the journal took it, by the host's clock.
+    /// Journal timestamp, by the host's clock.
     pub at: Timestamp,
-    /// How grave it is.
+    /// Log level.
     pub level: LineLevel,
     /// The message.
     pub text: String,
-    /// What etcd adds to it, as `name=value` pairs; empty for none.
+    /// etcd's structured fields as `name=value` pairs; empty if there are none.
     pub fields: String,
-    /// What it means, where the console knows.
+    /// An explanation, if the console recognizes the message.
     pub explanation: Option<Explanation>,
 }
 
-/// What a known message means and what helps.
+/// The cause of a known log message and the suggested fix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Explanation {
-    /// Why etcd says that.
+    /// The cause.
     pub cause: String,
-    /// What to do.
+    /// The suggested fix.
     pub advice: String,
-    /// The page whose button does it.
+    /// The console page that offers the fix.
     pub remedy: Option<Remedy>,
 }
 
-/// Where the button is that helps.
+/// A console page that offers a fix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Remedy {
     /// Replace the member.
     ReplaceMember,
-    /// The members and what can be done with each.
+    /// The member list and member actions.
     Members,
-    /// The configuration, its drift and settings.
+    /// The configuration page, with drift and settings.
     Configuration,
     /// The host and its checks.
     Host,
 }
 
-/// What was read of one member's journal.
+/// Lines read from a member's journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberJournal {
     /// Name of the member.
     pub member: String,
-    /// Its host, where it is known.
+    /// The member's host, if known.
     pub host: Option<HostId>,
     /// The lines, oldest first.
     pub lines: Vec<JournalLine>,
-    /// Where to go on reading; none when nothing was read yet.
+    /// Cursor for the next read; null if nothing has been read yet.
     pub cursor: Option<String>,
-    /// Why its journal cannot be read now, in words.
+    /// Why the journal cannot be read.
     pub problem: Option<String>,
 }

@@ -24,59 +24,58 @@ use serde::{Deserialize, Serialize};
 /// The most entries that one page has.
 pub const PAGE_MAX: u32 = 1000;
 
-/// Which page of keys.
+/// A request for a page of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KeyQuery {
-    /// Keys below this; empty for all.
+    /// Key prefix; empty for all keys.
     #[serde(default)]
     pub prefix: Key,
-    /// What separates folders; empty for a flat list.
+    /// Folder separator; empty for a flat list.
     #[serde(default)]
     pub separator: Key,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     #[serde(default)]
     pub after: Option<Key>,
-    /// The `revision` of the first page, so that pages belong together; of use where `source` is `etcd`.
+    /// The `revision` of the first page, for consistent pagination when `source` is `etcd`.
     #[serde(default)]
     pub revision: Option<Wide>,
-    /// How many; at most 1000.
+    /// Page size; at most 1000.
     pub limit: u32,
-    /// From the last name to the first; only from the index.
+    /// Sort in descending order. Requires the key index.
     #[serde(default)]
     pub descending: bool,
 }
 
-/// Where a page came from.
+/// The source of a page of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// The console's own index of the cluster's keys, kept by a watch.
+    /// The console's key index, which a watch keeps up to date.
     Index,
-    /// etcd, asked now.
+    /// A direct request to etcd.
     Etcd,
 }
 
-/// One page of keys and folders, by name.
+/// A page of keys and folders, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyPage {
-    /// Where it came from.
+    /// Source of the page.
     pub source: Source,
-    /// The revision that it shows.
+    /// The revision that was read.
     pub revision: Wide,
-    /// What is there.
+    /// Keys and folders.
     pub entries: Vec<KeyEntry>,
-    /// `after` of the page that follows; none on the last one.
+    /// The `after` value for the next page; null on the last page.
     pub next: Option<Key>,
-    /// How many keys there are below the prefix, where that is known.
+    /// Number of keys under the prefix, if known.
     pub keys: Option<Wide>,
-    /// What a reader should know of this page (pages were read anew because of a compaction, only some ranges may be
-    /// read, …); empty for nothing.
+    /// A notice, for example that a compaction forced a reload or that only some ranges are readable; can be empty.
     pub note: String,
-    /// The index now.
+    /// Current state of the key index.
     pub index: IndexState,
 }
 
@@ -84,85 +83,85 @@ pub struct KeyPage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyEntry {
-    /// The whole key; of a folder, what its keys start with, separator included.
+    /// The full key, or a folder's prefix including the separator.
     pub name: Key,
-    /// What is known of the key; none for a folder.
+    /// Key metadata; null for a folder.
     pub meta: Option<KeyMeta>,
-    /// How many keys lie below a folder, where that is known.
+    /// Number of keys in a folder, if known.
     pub keys: Option<Wide>,
 }
 
-/// What is known of a key without its value.
+/// Key metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyMeta {
-    /// The revision that made the key.
+    /// The revision at which the key was created.
     pub create_revision: Wide,
-    /// The revision that changed it last.
+    /// The revision of the last modification.
     pub mod_revision: Wide,
-    /// How often it was written since it was made.
+    /// Number of writes since the key was created.
     pub version: Wide,
-    /// Its lease.
+    /// The attached lease.
     pub lease: Option<LeaseId>,
-    /// Bytes of its value, where they were seen.
+    /// Value size in bytes, if known.
     pub size: Option<Wide>,
-    /// When it changed last, at the latest, as far as the console knows.
+    /// Upper bound for the time of the last modification, if known.
     pub changed_at: Option<Timestamp>,
 }
 
-/// How far an index is.
+/// The phase of a key index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum IndexPhase {
-    /// There is none; `why` may say for what reason.
+    /// There is no index. `why` can give the reason.
     #[default]
     Off,
-    /// Keys are being listed.
+    /// The index is being built.
     Building,
-    /// It follows the cluster.
+    /// The index is up to date.
     Live,
-    /// It is of `revision`; the watch is being taken up again.
+    /// The index is at `revision`, and the watch is reconnecting.
     Behind,
-    /// The keys do not fit into its budget: pages come from etcd.
+    /// The keys exceed the index's memory limit. Pages are read from etcd.
     TooLarge,
 }
 
-/// What is known of an index.
+/// The state of a key index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct IndexState {
-    /// How far it is.
+    /// Phase.
     pub phase: IndexPhase,
-    /// Keys in it; while it is built, those listed so far.
+    /// Number of keys indexed so far.
     pub keys: Wide,
-    /// How many there will be, while it is built.
+    /// Expected number of keys, while the index is being built.
     pub expected: Wide,
-    /// The revision that it shows.
+    /// The revision of the index.
     pub revision: Wide,
-    /// Memory it takes, in bytes.
+    /// Memory usage in bytes.
     pub bytes: Wide,
-    /// Since when it can say when keys changed.
+    /// Start of the period for which modification times are known.
     pub since: Option<Timestamp>,
-    /// When sizes of values were last scanned.
+    /// Time of the last value size scan.
     pub sizes_at: Option<Timestamp>,
-    /// Why it is as it is; empty for no reason to tell.
+    /// The reason for the current phase; can be empty.
     pub why: String,
 }
 
-/// How a pattern is meant.
+/// The match mode of a search pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Match {
-    /// The key starts with it.
+    /// The key starts with the pattern.
     Prefix,
-    /// It is anywhere in the key.
+    /// The key contains the pattern.
     #[default]
     Substring,
-    /// `*`, `?` and `[…]` over the whole key.
+    /// A glob (`*`, `?`, `[…]`) that must match the whole key.
     Glob,
-    /// A regular expression that is found anywhere.
+    /// An unanchored regular expression.
     Regex,
 }
 
@@ -181,63 +180,63 @@ impl Match {
     }
 }
 
-/// What is searched for. Asked again and again with `after` set to the `next` of the answer before, until there is none:
-/// an answer comes when it has enough hits or has looked for some time, so a search can be shown as it goes and given up.
+/// A key search. Each request returns when it reaches the hit limit or a time limit. To continue, repeat it with
+/// `after` set to the previous `next` until `next` is null.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct KeySearch {
-    /// Only below this prefix.
+    /// Search only under this prefix.
     pub prefix: Key,
-    /// The pattern; empty matches all.
+    /// The pattern; empty matches all keys.
     pub pattern: String,
-    /// How it is meant.
+    /// Match mode.
     pub how: Match,
-    /// Whether upper and lower case are the same.
+    /// Whether matching is case-insensitive.
     pub ignore_case: bool,
-    /// Look in values as well as in keys; takes the right to read values.
+    /// Also search in values. Requires permission to read values.
     pub in_values: bool,
-    /// Only keys that changed at this moment or later; `note` says how well that is known.
+    /// Only keys modified at or after this time. `note` in the response describes the accuracy.
     pub changed_since: Option<Timestamp>,
-    /// Only keys of this lease.
+    /// Only keys attached to this lease.
     #[serde(deserialize_with = "crate::ids::lease_or_number")]
     pub lease: Option<LeaseId>,
-    /// Only values of at least so many bytes, where sizes were scanned.
+    /// Minimum value size in bytes, for keys whose sizes have been scanned.
     pub min_size: Option<Wide>,
-    /// Only values of at most so many bytes, where sizes were scanned.
+    /// Maximum value size in bytes, for keys whose sizes have been scanned.
     pub max_size: Option<Wide>,
-    /// The `next` of the answer before.
+    /// The `next` value of the previous response.
     pub after: Option<Key>,
-    /// The most hits of one answer; at most 1000, and 100 if zero.
+    /// Maximum number of hits per response; at most 1000. 0 means 100.
     pub limit: u32,
 }
 
-/// A key that was found.
+/// A search hit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Hit {
     /// The key.
     pub key: Key,
-    /// What is known of it.
+    /// Key metadata.
     pub meta: KeyMeta,
-    /// The place in the value where it was found, with some text around; empty when it was found in the key.
+    /// The match in the value, with context; empty if the key name matched.
     pub excerpt: String,
 }
 
-/// What a search found so far.
+/// A page of search results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SearchPage {
-    /// What was found since the answer before.
+    /// Hits since the previous response.
     pub hits: Vec<Hit>,
-    /// `after` of the next question; none when all was looked at.
+    /// The `after` value for the next request; null if the search is complete.
     pub next: Option<Key>,
-    /// Keys looked at for this answer.
+    /// Number of keys scanned for this response.
     pub looked: Wide,
-    /// Bytes of keys and values that etcd was asked for; 0 where the index answered.
+    /// Bytes of keys and values read from etcd; 0 if the key index was used.
     pub read: Wide,
-    /// Keys that are there below the prefix; without an index only the first answer tells.
+    /// Total number of keys under the prefix. Without a key index, only the first response includes it.
     pub of: Option<Wide>,
-    /// What a reader should know: since when changes are known, how many sizes are not, …
+    /// A notice, for example since when modification times are known or how many sizes are unknown.
     pub note: String,
 }

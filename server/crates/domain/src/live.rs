@@ -13,92 +13,92 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// One message; the SSE event name is its `type`.
+/// An event stream message. The SSE event name is its `type`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "type")]
 pub enum LiveMessage {
     /// First message on every connection.
     Hello {
-        /// The console's version; a page of another one offers to reload.
+        /// The console's version. A page from a different version offers to reload.
         version: String,
     },
-    /// A whole view of a cluster.
+    /// The complete state of a cluster.
     Cluster {
         /// The view.
         view: Box<ClusterView>,
     },
-    /// A cluster was forgotten.
+    /// A cluster was removed from the console.
     ClusterGone {
-        /// Which.
+        /// The cluster.
         cluster: ClusterId,
     },
-    /// Something happened to a cluster.
+    /// A cluster event occurred.
     ClusterEvent {
-        /// What.
+        /// The event.
         event: ClusterEvent,
     },
-    /// An operation moved on.
+    /// An operation's progress changed.
     Operation {
-        /// Its row.
+        /// Operation summary.
         summary: OperationSummary,
         /// State of each step.
         steps: Vec<StepState>,
-        /// The entry that moved it, if any.
+        /// The log entry that caused the change, if any.
         entry: Option<LogEntry>,
     },
-    /// Output of an operation that this tab looks at.
+    /// Output of an operation that the client subscribes to.
     Output {
-        /// Which.
+        /// The operation.
         operation: OperationId,
         /// The lines.
         lines: Vec<OutputLine>,
     },
-    /// What a member of the cluster that this tab reads along with wrote to its journal, and not more often than once a
-    /// second; the first one holds what it wrote last.
+    /// New journal lines from a member of the subscribed cluster, sent at most once per second. The first message
+    /// contains the most recent lines.
     Journal {
         /// The cluster.
         cluster: ClusterId,
         /// The lines.
         journal: MemberJournal,
     },
-    /// What happened below the prefix of keys that this tab watches, and not more often than five times a second.
+    /// Key changes under the watched prefix, sent at most five times per second.
     Keys {
         /// The cluster.
         cluster: ClusterId,
         /// The changes.
         news: KeyNews,
     },
-    /// A request for a second person's approval was made or decided.
+    /// An approval request was created or decided.
     Approval {
-        /// It, as it is now.
+        /// The current state of the request.
         request: ApprovalRequest,
     },
-    /// A host's row changed: read it again.
+    /// A host changed and should be reloaded.
     HostChanged {
-        /// Which.
+        /// The host.
         host: HostId,
     },
-    /// The look at many hosts came on, or ended.
+    /// A bulk host check made progress or finished.
     HostSweep {
-        /// How far it is.
+        /// Progress of the check.
         sweep: HostSweep,
     },
-    /// A snapshot was begun, came on (not more often than once a second), ended, or was changed.
+    /// A snapshot started, made progress (sent at most once per second), finished or changed.
     Snapshot {
-        /// It, as it is now.
+        /// The current state of the snapshot.
         snapshot: Box<Snapshot>,
     },
     /// A snapshot was deleted.
     SnapshotGone {
-        /// Which.
+        /// The snapshot.
         snapshot: SnapshotId,
     },
-    /// A copy of the console's own database ended, or when they are made was changed: read about them again.
+    /// A console backup finished or the schedule changed. Console backups should be reloaded.
     ConsoleBackups,
-    /// The session ended (logout, disable, role change, expiry); the stream ends after this.
+    /// The session ended (logout, disabled account, role change or expiry). The stream closes after this message.
     Goodbye {
-        /// Why, in words.
+        /// The reason.
         reason: String,
     },
 }

@@ -16,110 +16,110 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Parameters of the kind `add_member`.
+/// Parameters of `add_member`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AddMemberParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The new members, added one after another in this order.
+    /// The new members, added one at a time in this order.
     pub members: Vec<InstallMember>,
-    /// Where binaries come from.
+    /// Source of the binaries.
     #[serde(default)]
     pub source: BinarySource,
-    /// Base of the download URL; the console's setting if empty.
+    /// Base download URL; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
-    /// They stay learners: they get the log and no vote.
+    /// Keep the new members as learners instead of promoting them.
     #[serde(default)]
     pub leave_as_learner: bool,
-    /// The other members are restarted afterwards, one at a time. Their configuration only counts when their data is lost,
-    /// so they need not be.
+    /// Restart the other members afterwards, one at a time. This is optional, because their updated configuration takes
+    /// effect only if they lose their data.
     #[serde(default)]
     pub restart_others: bool,
-    /// Names what the change keeps on hosts until it is not wanted back; generated if empty.
+    /// Unique name for the files that the operation saves on hosts for a rollback; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-/// Parameters of the kind `remove_member`.
+/// Parameters of `remove_member`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RemoveMemberParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The member that leaves.
+    /// The member to remove.
     pub member: MemberId,
-    /// Names what the change keeps and sets aside on hosts; generated if empty.
+    /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-/// Parameters of the kind `shrink_cluster`.
+/// Parameters of `shrink_cluster`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ShrinkParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// How many voters stay; 0: the next lower odd number.
+    /// Number of voters to keep; 0 for the next lower odd number.
     #[serde(default)]
     pub voters: u32,
-    /// Names what the change keeps and sets aside on hosts; generated if empty.
+    /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-/// Parameters of the kind `replace_member`.
+/// Parameters of `replace_member`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReplaceMemberParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The dead member.
+    /// The failed member.
     pub member: MemberId,
-    /// The host of the new one, and how it is called there.
+    /// The host and name of the new member.
     pub replacement: InstallMember,
-    /// Where binaries come from.
+    /// Source of the binaries.
     #[serde(default)]
     pub source: BinarySource,
-    /// Base of the download URL; the console's setting if empty.
+    /// Base download URL; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
-    /// Names what the change keeps and sets aside on hosts; generated if empty.
+    /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-/// Parameters of the kinds `promote_member` and `move_leader`.
+/// Parameters of `promote_member` and `move_leader`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MemberParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The member: the learner that gets a vote, the voter that takes the lead. For `move_leader` the console proposes one
-    /// if it is left out.
+    /// The learner to promote, or the voter to transfer leadership to. For `move_leader`, the console selects a voter
+    /// if this is omitted.
     #[serde(default)]
     pub member: Option<MemberId>,
 }
 
-/// Parameters of the kind `rolling_restart`.
+/// Parameters of `rolling_restart`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestartParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// Only these members; all if empty.
+    /// The members to restart; empty for all members.
     #[serde(default)]
     pub members: Vec<MemberId>,
 }
 
-/// Parameters of the kind `edit_settings`: what is left out stays as it is.
+/// The settings that `edit_settings` changes. Omitted settings are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -127,7 +127,7 @@ pub struct ClusterSettings {
     /// `quota-backend-bytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<Wide>,
-    /// Hours of history that periodic auto-compaction keeps; 0 switches it off.
+    /// Retention of periodic auto-compaction in hours; 0 disables it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_compaction_hours: Option<u32>,
     /// `heartbeat-interval` in milliseconds.
@@ -220,43 +220,43 @@ impl ClusterSettings {
     }
 }
 
-/// Parameters of the kind `edit_settings`.
+/// Parameters of `edit_settings`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SettingsParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// What changes.
+    /// The settings to change.
     pub settings: ClusterSettings,
-    /// Names what is kept on hosts; generated if empty.
+    /// Unique name for the files that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-/// Parameters of the kind `repair_drift`.
+/// Parameters of `repair_drift`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RepairParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// Only these members; all if empty.
+    /// The members to repair; empty for all members.
     #[serde(default)]
     pub members: Vec<MemberId>,
-    /// Names what is kept on hosts; generated if empty.
+    /// Unique name for the files that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-/// Parameters of the kind `uninstall_cluster`.
+/// Parameters of `uninstall_cluster`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct UninstallParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// Names what is set aside on hosts; generated if empty.
+    /// Unique name for the data that the operation moves aside on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
 }

@@ -5,53 +5,53 @@
 use crate::access::Role;
 use serde::{Deserialize, Serialize};
 
-/// What a group makes of its people.
+/// A mapping from a provider group to a role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GroupRole {
-    /// The group, as the provider names it; letter case counts.
+    /// The group name at the provider (case-sensitive).
     pub group: String,
-    /// The role in the console.
+    /// The console role.
     pub role: Role,
 }
 
-/// Who may log in with a password while there is single sign-on.
+/// Who can log in with a password while single sign-on is enabled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PasswordsFor {
-    /// Whoever has one.
+    /// Every user who has a password.
     #[default]
     Everyone,
-    /// Admins of the console: the way in for the day when the provider is down. It cannot be closed.
+    /// Only console admins. They always keep password login, in case the provider is unavailable.
     Admins,
 }
 
-/// The settings of single sign-on, without the secret.
+/// Single sign-on settings, without the client secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OidcSettings {
-    /// Whether people may log in by it.
+    /// Whether single sign-on is enabled.
     pub enabled: bool,
-    /// The provider's issuer URL, exactly as it names itself.
+    /// The issuer URL, exactly as the provider reports it.
     pub issuer: String,
-    /// What the provider calls this console.
+    /// The console's client ID at the provider.
     pub client_id: String,
-    /// Scopes asked for beside `openid`.
+    /// Scopes to request in addition to `openid`.
     pub scopes: Vec<String>,
-    /// The claim that names groups; a dotted one is looked for within.
+    /// The claim that contains the groups. Use dots for a nested claim.
     pub groups_claim: String,
-    /// The claim that a new user's name is taken from.
+    /// The claim that provides a new user's name.
     pub name_claim: String,
-    /// What groups make of their people; the strongest counts.
+    /// Group-to-role mappings. The highest matching role applies.
     pub roles: Vec<GroupRole>,
-    /// The role of whoever is in none of the groups; without it they stay out. Never admin.
+    /// The role for users who match no group; null denies them access. Cannot be `admin`.
     pub default_role: Option<Role>,
-    /// What the button says.
+    /// Label of the login button.
     pub label: String,
-    /// Who may log in with a password all the same.
+    /// Who can still log in with a password.
     pub passwords: PasswordsFor,
 }
 
@@ -80,27 +80,27 @@ impl OidcSettings {
     }
 }
 
-/// The settings with what belongs beside them.
+/// The single sign-on configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Oidc {
-    /// As they are kept.
+    /// The stored settings.
     pub settings: OidcSettings,
-    /// Whether a client secret is kept, sealed.
+    /// Whether an encrypted client secret is stored.
     pub has_secret: bool,
-    /// Where the provider sends people back to: to be entered there.
+    /// The redirect URI to register at the provider.
     pub redirect_uri: String,
 }
 
-/// What a provider answered when it was tried out.
+/// The result of a provider connection test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OidcTried {
-    /// The page of the provider that people are sent to.
+    /// The provider's authorization endpoint.
     pub authorization_endpoint: String,
-    /// What is in order, in words.
+    /// Checks that passed.
     pub fine: Vec<String>,
-    /// What may be meant otherwise, in words; nothing that keeps people out for sure.
+    /// Warnings about possible misconfiguration that does not necessarily prevent login.
     pub notes: Vec<String>,
 }
 

@@ -16,26 +16,27 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Where an operation is.
+/// The state of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OperationState {
-    /// Steps are being done.
+    /// Steps are running.
     Running,
-    /// Stops at the next step boundary, or sooner where a step is work on many keys or waits for long.
+    /// Stopping after the current step, or sooner during a bulk key step or a long wait.
     Cancelling,
-    /// Rests: the next step begins only once a person says so; the choices are proceed, undo, hand over.
+    /// Paused until a user confirms the next step. Available actions: `proceed`, `undo`, `hand_over`.
     Waiting,
-    /// Rests: a step failed, or it was cancelled; the choices are retry, skip (where declared), undo, hand over.
+    /// Paused because a step failed or the operation was cancelled. Available actions: `retry`, `skip` (if the step
+    /// allows it), `undo`, `hand_over`.
     Stuck,
-    /// Steps are being taken back.
+    /// Rolling back.
     Undoing,
-    /// Ended: everything was done and verified.
+    /// Completed and verified.
     Done,
-    /// Ended: everything was taken back.
+    /// Rolled back.
     Unwound,
-    /// Ended: the rest was handed over to a person as a runbook.
+    /// Ended by Finish manually: the remaining steps are available as a runbook.
     HandedOver,
 }
 
@@ -81,40 +82,40 @@ impl OperationState {
     }
 }
 
-/// What one entry of the append-only log says. Written before its effect.
+/// The type of an entry in an operation's append-only log. An entry is written before its effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LogKind {
-    /// A step begins (again).
+    /// A step started or restarted.
     Started,
-    /// A step is done.
+    /// A step succeeded.
     Succeeded,
-    /// A step failed; the detail says why.
+    /// A step failed; `detail` contains the error.
     Failed,
-    /// The next step waits for a person; the detail says what is asked.
+    /// The next step requires confirmation; `detail` contains the prompt.
     Paused,
-    /// A person let it begin.
+    /// A user confirmed the step.
     Proceeded,
-    /// A person skipped a failed step.
+    /// A user skipped a failed step.
     Skipped,
-    /// A person asked to stop at the next boundary, or within the step where that can be.
+    /// A user requested cancellation, after the current step or during it if possible.
     CancelRequested,
-    /// The stop happened.
+    /// The operation stopped after a cancellation request.
     Cancelled,
-    /// A person chose to go on.
+    /// A user retried the operation.
     Retried,
-    /// A person chose to take everything back.
+    /// A user requested a rollback.
     UndoRequested,
-    /// Taking one step back begins.
+    /// The rollback of a step started.
     UndoStarted,
-    /// One step was taken back.
+    /// A step was rolled back.
     UndoFinished,
-    /// Taking one step back failed.
+    /// The rollback of a step failed.
     UndoFailed,
-    /// The console was restored from a copy of its database: what was done since is not known, so a person looks first.
+    /// The console was restored from a backup. Later progress is unknown, so the operation is paused for review.
     Restored,
-    /// A person took the rest as a runbook.
+    /// A user chose to finish the operation manually with the runbook.
     HandedOver,
 }
 
@@ -164,64 +165,64 @@ impl LogKind {
     }
 }
 
-/// One entry of the log.
+/// An entry in an operation's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LogEntry {
-    /// Rising within the operation, from 1.
+    /// Sequence number within the operation, starting at 1.
     pub seq: u32,
-    /// When.
+    /// Time of the entry.
     pub at: Timestamp,
-    /// The step it is about; for entries about the whole operation the next step.
+    /// Step index; the next step for entries about the whole operation.
     pub step: u32,
-    /// What.
+    /// Entry type.
     pub kind: LogKind,
-    /// Reason of a failure, or who pressed; in words.
+    /// The error message, or the user who took the action.
     pub detail: String,
 }
 
-/// How one step stands.
+/// The state of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum StepState {
-    /// Not begun.
+    /// Not started.
     #[default]
     Waiting,
-    /// Begun, not known to have ended.
+    /// Started and not known to have finished.
     Running,
-    /// Done.
+    /// Completed.
     Done,
     /// Failed.
     Failed,
-    /// Begun, and stopped before its end because somebody cancelled.
+    /// Started, then interrupted by a cancellation.
     Stopped,
-    /// Skipped by a person.
+    /// Skipped by a user.
     Skipped,
-    /// Being taken back.
+    /// Rolling back.
     Undoing,
-    /// Taken back.
+    /// Rolled back.
     Undone,
-    /// Taking it back failed.
+    /// Rollback failed.
     UndoFailed,
 }
 
-/// What a person may press now.
+/// An action on an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Choice {
-    /// Let the step begin that waits for it.
+    /// Continue with the step that awaits confirmation.
     Proceed,
-    /// Go on (or try the failed step again).
+    /// Resume the operation, or retry the failed step.
     Retry,
-    /// Leave the failed step out.
+    /// Skip the failed step.
     Skip,
-    /// Take everything back.
+    /// Roll back the operation.
     Undo,
-    /// Stop at the next step boundary, or within the step where it is work on many keys or waits for long.
+    /// Stop after the current step, or sooner during a bulk key step or a long wait.
     Cancel,
-    /// End here; the rest is a runbook.
+    /// Finish manually: end the operation and provide the remaining steps as a runbook.
     HandOver,
 }
 
@@ -248,47 +249,47 @@ impl Choice {
     }
 }
 
-/// An operation in a list.
+/// An operation summary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OperationSummary {
-    /// Id.
+    /// ID.
     pub id: OperationId,
     /// Kind.
     pub kind: String,
-    /// Title of its plan.
+    /// Title of the plan.
     pub title: String,
     /// State.
     pub state: OperationState,
-    /// The cluster it is about, once there is one.
+    /// The affected cluster, once it exists.
     pub cluster: Option<ClusterId>,
-    /// Who started it.
+    /// Who started the operation.
     pub actor: String,
-    /// Who approved it, where the cluster's two-person rule asked for that; empty otherwise.
+    /// Who approved the operation under the two-person rule; otherwise empty.
     #[serde(default)]
     pub approved_by: String,
-    /// When.
+    /// Start time.
     pub started_at: Timestamp,
-    /// When it came to its last state.
+    /// Time of the last state change.
     pub updated_at: Timestamp,
-    /// Steps done or skipped.
+    /// Number of completed or skipped steps.
     pub steps_done: u32,
-    /// Steps in all.
+    /// Total number of steps.
     pub steps_total: u32,
-    /// Title of the step it is at.
+    /// Title of the current step.
     pub current: String,
-    /// Why it is stuck, or what it waits for; empty otherwise.
+    /// Why the operation is paused or waiting; otherwise empty.
     pub reason: String,
-    /// Whether the result held for 30 s after `done`; none while that is open.
+    /// Whether the result was still valid 30 seconds after completion; null until then.
     #[serde(default)]
     pub soaked: Option<bool>,
 }
 
-/// An operation in full.
+/// Details of an operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OperationDetail {
-    /// The row of the list.
+    /// Summary.
     pub summary: OperationSummary,
     /// The reviewed plan.
     pub plan: PlanView,
@@ -298,26 +299,26 @@ pub struct OperationDetail {
     pub log: Vec<LogEntry>,
     /// Output so far, oldest first.
     pub output: Vec<OutputLine>,
-    /// What this actor may press.
+    /// The actions that the caller can take.
     pub choices: Vec<Choice>,
-    /// How it can harm.
+    /// Operation class.
     pub class: OperationClass,
-    /// Whether the result held for 30 s after `done`; none before that.
+    /// Whether the result was still valid 30 seconds after completion; null until then.
     pub soaked: Option<bool>,
-    /// The request by which it was approved, if it was.
+    /// The approval request, if the operation required one.
     #[serde(default)]
     pub approval: Option<ApprovalId>,
 }
 
-/// One line a step printed or the runner noted.
+/// A line of output from a step or from the console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OutputLine {
-    /// Rising within the operation.
+    /// Increasing sequence number within the operation.
     pub seq: i64,
-    /// When.
+    /// Time of the output.
     pub at: Timestamp,
-    /// The step.
+    /// Step index.
     pub step: u32,
     /// Host name, or empty.
     pub host: String,

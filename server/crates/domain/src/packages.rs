@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub enum PackageManager {
     /// Debian, Ubuntu.
     Apt,
-    /// Fedora, RHEL and its relatives.
+    /// Fedora, RHEL and derivatives.
     Dnf,
 }
 
@@ -41,29 +41,29 @@ impl PackageManager {
     }
 }
 
-/// What a host's package manager has of etcd.
+/// The etcd packages known to a host's package manager.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Packages {
-    /// Which one it is.
+    /// The package manager.
     pub manager: PackageManager,
-    /// Whether it can hold a package at its version; dnf needs a plugin for that.
+    /// Whether the package manager can hold a package at its version. dnf needs a plugin for this.
     pub can_hold: bool,
-    /// Packages of etcd that are installed or offered.
+    /// Installed or available etcd packages.
     pub packages: Vec<Package>,
 }
 
-/// One package.
+/// A package.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Package {
-    /// Its name.
+    /// Package name.
     pub name: String,
-    /// The version that is installed, as the manager writes it.
+    /// The installed version, in the package manager's format.
     pub installed: Option<String>,
-    /// It is held at its version.
+    /// Whether the package is held at its version.
     pub held: bool,
-    /// The versions that are offered, best first.
+    /// Available versions, preferred first.
     pub offered: Vec<String>,
 }
 

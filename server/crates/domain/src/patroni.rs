@@ -5,21 +5,21 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One PostgreSQL cluster that Patroni manages.
+/// A PostgreSQL cluster managed by Patroni.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PatroniScope {
-    /// Its name.
+    /// Scope name.
     pub scope: String,
     /// The key prefix that contains the scope, such as `/service/`.
     pub namespace: String,
     /// The Citus group, if the scope has groups.
     pub group: Option<u32>,
-    /// Seconds that a leader key lives.
+    /// TTL of the leader key in seconds.
     pub ttl: u32,
-    /// Seconds that Patroni goes on trying while etcd does not answer.
+    /// Seconds for which Patroni retries while etcd is unavailable.
     pub retry_timeout: u32,
-    /// Whether the primary stays while it reaches all its replicas.
+    /// Whether the primary keeps running without etcd while it can reach all replicas.
     pub failsafe_mode: bool,
     /// The member that holds the leader key.
     pub leader: Option<String>,

@@ -3,43 +3,43 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How much an operation can harm, and so who may run it.
+/// The risk class of an operation, which determines the required role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OperationClass {
-    /// Operators may run it.
+    /// Requires the operator role.
     Guarded,
-    /// Admins only, after re-authentication; tokens need the scope `destructive` and `confirm`.
+    /// Requires the admin role and re-authentication. API tokens need the `destructive` scope and must send `confirm`.
     Dangerous,
 }
 
-/// How a check came out.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Fine.
+    /// Passed.
     Pass,
-    /// Works, but a person should know.
+    /// Warning. The operation can start.
     Warn,
-    /// The operation must not start.
+    /// Failed. The operation cannot start.
     Fail,
 }
 
-/// One checked fact with its live answer.
+/// A check with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Check {
-    /// Stable name (`arch`, `peer_port`); enters the digest.
+    /// Stable name (`arch`, `peer_port`). Included in the plan digest.
     pub name: String,
-    /// What it is about: a host's name, or empty for the whole operation. Enters the digest.
+    /// The subject, such as a host name; empty for the whole operation. Included in the plan digest.
     pub subject: String,
-    /// How it came out. Enters the digest.
+    /// The result. Included in the plan digest.
     pub verdict: Verdict,
-    /// The answer in words ("x86_64", "2380 to lab2: no answer in 2 s"); not in the digest, numbers move.
+    /// The observed value, such as "x86_64". Not included in the plan digest, because measurements vary.
     pub answer: String,
-    /// What to do when it is not fine; empty otherwise.
+    /// The suggested fix; empty if the check passed.
     pub advice: String,
 }
 
@@ -57,7 +57,7 @@ impl Check {
     }
 }
 
-/// One thing a step does, as a person reads it.
+/// A human-readable action of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "effect", from = "FlatEffect")]
@@ -68,7 +68,7 @@ pub enum EffectView {
         host: String,
         /// The command line, quoted for a POSIX shell.
         command: String,
-        /// When it is left out because already so, in words.
+        /// The condition under which the command is skipped as unnecessary.
         unless: String,
     },
     /// A file written on a host.
@@ -79,24 +79,24 @@ pub enum EffectView {
         path: String,
         /// `owner:group mode`.
         ownership: String,
-        /// Difference to what is there now.
+        /// Diff against the current file.
         diff: Vec<DiffLine>,
     },
     /// A request to etcd.
     Etcd {
-        /// In etcdctl's words.
+        /// The equivalent etcdctl command.
         call: String,
     },
-    /// A condition waited for.
+    /// A wait for a condition.
     Wait {
-        /// In words.
+        /// Description of the condition.
         condition: String,
-        /// Deadline in seconds.
+        /// Timeout in seconds.
         deadline_seconds: u32,
     },
-    /// Something the console notes for itself.
+    /// An update of the console's own records.
     Record {
-        /// In words.
+        /// Description of the update.
         what: String,
     },
 }
@@ -153,92 +153,93 @@ impl From<FlatEffect> for EffectView {
     }
 }
 
-/// One line of a file difference.
+/// A line of a diff.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DiffLine {
     /// Same, added or removed.
     pub change: DiffChange,
-    /// The line without its end.
+    /// The line without its line ending.
     pub text: String,
 }
 
-/// What a diff line is.
+/// The type of a diff line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DiffChange {
-    /// In both.
+    /// Unchanged.
     Same,
-    /// New.
+    /// Added.
     Added,
-    /// Gone.
+    /// Removed.
     Removed,
 }
 
-/// What a person is asked before a step begins.
+/// A confirmation prompt before a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Question {
-    /// The button ("Open to clients").
+    /// Button label, such as "Open to clients".
     pub label: String,
-    /// What was reached, and what pressing it means.
+    /// The current state and the effect of continuing.
     pub sentence: String,
 }
 
-/// One numbered step.
+/// A step of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlanStep {
-    /// From 0; shown from 1.
+    /// Zero-based index. The UI numbers steps from 1.
     pub index: u32,
     /// Stable key within the kind (`install_binaries`).
     pub key: String,
-    /// What it does, in a few words.
+    /// Short title.
     pub title: String,
-    /// The hosts (names) or the cluster it touches; lanes run in parallel.
+    /// Names of the affected hosts, or the cluster. Targets are processed in parallel.
     pub targets: Vec<String>,
-    /// All effects, in order per target.
+    /// All actions, in order for each target.
     pub effects: Vec<EffectView>,
-    /// What undo would do, in order.
+    /// The rollback actions, in order.
     pub undo: Vec<EffectView>,
-    /// Whether a person may skip it when it is stuck.
+    /// Whether a user can skip the step after it fails.
     pub skippable: bool,
-    /// It begins only once a person let it; none if it begins by itself.
+    /// The confirmation required before the step starts; null if it starts automatically.
     #[serde(default)]
     pub waits: Option<Question>,
 }
 
-/// A plan as `POST /plans` answers.
+/// A plan, as returned by `POST /plans`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlanView {
-    /// The kind (`install_cluster`).
+    /// Operation kind, such as `install_cluster`.
     pub kind: String,
-    /// "Install demo: 3 members, etcd 3.5.16".
+    /// Title, such as "Install demo: 3 members, etcd 3.5.16".
     pub title: String,
-    /// What `start` must carry.
+    /// The plan digest, which the start request must include.
     pub digest: String,
-    /// The parameters with every default and generated value filled in; send these back.
+    /// The parameters with all default and generated values filled in. Send these in the start request.
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub params: serde_json::Value,
     /// Steps.
     pub steps: Vec<PlanStep>,
-    /// Checks with their answers.
+    /// Checks with their results.
     pub checks: Vec<Check>,
-    /// Things to know, in words.
+    /// Warnings.
     pub warnings: Vec<String>,
-    /// Index of the first step that undo cannot take back; none if all can be undone.
+    /// Index of the first step that cannot be rolled back; null if all steps can be.
     pub point_of_no_return: Option<u32>,
-    /// How long it takes about, in seconds.
+    /// Estimated duration in seconds.
     pub expected_seconds: u32,
-    /// The same as a plain shell script; in an operation, what is left of it.
+    /// The plan as a shell script. For a started operation, only the remaining steps.
     pub runbook: String,
-    /// How much it can harm.
+    /// Operation class.
     pub class: OperationClass,
-    /// The name that must be typed (and sent as `confirm`) before it starts; none if none.
+    /// The name that the start request must send as `confirm`; null if no confirmation is required.
     pub confirm: Option<String>,
-    /// Whether a start only asks a second person for approval: the cluster's two-person rule covers it. Not in the digest.
+    /// Whether the two-person rule applies, so that a start request creates an approval request. Not included in the
+    /// plan digest.
     #[serde(default)]
     pub second_person: bool,
 }
@@ -260,52 +261,52 @@ impl PlanView {
     }
 }
 
-/// `POST /plans`.
+/// The body of `POST /plans`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlanRequest {
-    /// The kind (`install_cluster`).
+    /// Operation kind, such as `install_cluster`.
     pub kind: String,
     /// The parameters. The schema `OperationKind` names the type for each kind.
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub params: serde_json::Value,
 }
 
-/// `POST /operations`.
+/// The body of `POST /operations`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StartRequest {
-    /// The kind.
+    /// Operation kind.
     pub kind: String,
     /// The completed parameters of the reviewed plan.
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub params: serde_json::Value,
     /// The digest of the reviewed plan.
     pub digest: String,
-    /// The typed name, where the plan asks for one.
+    /// The confirmation name, if the plan requires one.
     #[serde(default)]
     pub confirm: Option<String>,
-    /// Why, in one line, where the plan says `second_person`: somebody else reads it and approves. Not needed elsewhere.
+    /// A one-line reason for the approver. Required only if the plan has `second_person` set.
     #[serde(default)]
     pub reason: Option<String>,
 }
 
-/// What came of `POST /operations`.
+/// The result of `POST /operations`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "outcome")]
 pub enum StartOutcome {
-    /// It runs.
+    /// The operation started.
     Started {
         /// The operation.
         operation: crate::ids::OperationId,
     },
-    /// The cluster's two-person rule covers it: nothing runs yet, somebody else has to approve it.
+    /// The two-person rule applies. The operation starts once another user approves it.
     Requested {
-        /// The request.
+        /// The approval request.
         request: crate::ids::ApprovalId,
     },
-    /// The facts moved since the review: this is the plan now, nothing was started.
+    /// The plan changed after the review. Nothing was started.
     PlanChanged {
         /// The new plan.
         plan: Box<PlanView>,

@@ -4,30 +4,30 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Why a request failed, and so its HTTP status.
+/// The error type, which determines the HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
-    /// Input that cannot be right (422); `fields` says where.
+    /// Invalid input (422). See `fields`.
     Invalid,
-    /// Nobody is logged in, or the session ended (401).
+    /// Not logged in, or the session has ended (401).
     Unauthenticated,
-    /// The role or the scope does not allow it (403).
+    /// Permission denied by the role or the scope (403).
     Forbidden,
-    /// The password has to be given again first (403, code `reauthenticate`).
+    /// Re-authentication is required (403, code `reauthenticate`).
     Reauthenticate,
-    /// No such object, or none this actor may know of (404).
+    /// The object was not found or is not visible to the caller (404).
     NotFound,
-    /// The facts moved, the object is busy, or the name is taken (409).
+    /// The state has changed, the object is busy, or the name is already in use (409).
     Conflict,
-    /// Too many tries (429).
+    /// Too many attempts (429).
     Throttled,
-    /// A host or cluster did not answer or refused (502).
+    /// A host or cluster is unreachable or refused the request (502).
     Unreachable,
     /// The console's own storage is full, locked or read-only (503).
     Unavailable,
-    /// A fault of the console; the log has the chain under the same moment (500).
+    /// Internal error (500). The console's log has the cause at the same timestamp.
     Internal,
 }
 
@@ -48,28 +48,28 @@ impl ProblemKind {
     }
 }
 
-/// What is wrong with one field of a form.
+/// A validation error for one field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FieldError {
     /// The field's name in the request, dotted for nested ones (`hosts.1.address`).
     pub field: String,
-    /// What is wrong and what would be right.
+    /// The error and how to correct it.
     pub message: String,
 }
 
-/// An error as `/rpc` and `/api/v1` (RFC 9457) send it.
+/// An error response of `/rpc` and `/api/v1` (RFC 9457).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Problem {
-    /// The machine's word for it.
+    /// Machine-readable error type.
     pub kind: ProblemKind,
-    /// One sentence for a person.
+    /// One-sentence summary.
     pub title: String,
-    /// What to do, or more about it; may be empty.
+    /// The suggested fix or further details; can be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
-    /// Messages that belong at a field.
+    /// Validation errors for individual fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldError>,
 }

@@ -12,15 +12,15 @@ pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// What a cluster can do with its voters as observed.
+/// The observed voter counts and quorum size of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Tolerance {
-    /// Voters in the configuration.
+    /// Number of configured voters.
     pub voters: usize,
-    /// Voters that answer and are not isolated.
+    /// Number of voters that respond and are not isolated.
     pub healthy: usize,
-    /// Votes needed.
+    /// Number of votes needed for quorum.
     pub quorum: usize,
 }
 

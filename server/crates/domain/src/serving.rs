@@ -3,28 +3,28 @@
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// How people come to this console.
+/// The console's public URL and TLS certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Serving {
-    /// The URL that people type.
+    /// The public URL.
     pub url: String,
-    /// The certificate that the console itself serves; none when it speaks plain HTTP (on loopback, or to a proxy).
+    /// The certificate that the console serves; null if it serves plain HTTP (on loopback or behind a proxy).
     pub certificate: Option<ServedCertificate>,
 }
 
-/// A certificate that is being served.
+/// The TLS certificate in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ServedCertificate {
-    /// SHA-256 over the certificate, as browsers show it: `AB:CD:…`.
+    /// SHA-256 fingerprint, as browsers show it: `AB:CD:…`.
     pub fingerprint: String,
-    /// The console made it itself.
+    /// Whether the console generated the certificate itself.
     pub self_signed: bool,
-    /// The names and addresses that it is for.
+    /// The names and addresses that the certificate is valid for.
     pub names: Vec<String>,
-    /// When it ends.
+    /// Expiry time.
     pub not_after: Timestamp,
-    /// Why a newer pair of files is not served; empty while all is well.
+    /// Why updated certificate and key files could not be loaded; empty if there is no problem.
     pub problem: String,
 }

@@ -36,16 +36,16 @@ use serde::{Deserialize, Serialize};
 pub const V2_OMITTED: &str = "The cluster has etcd v2 data, which snapshots, restores and quorum recovery do not preserve. \
     Move its clients to the v3 API (Patroni: the etcd3 section).";
 
-/// How far a snapshot is.
+/// The state of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum SnapshotState {
-    /// Bytes still come.
+    /// In progress.
     Taking,
-    /// It is whole, on disk, and its digests are right.
+    /// Complete and stored, with valid checksums.
     Good,
-    /// It did not come to its end, or what is in the vault is not what it was; it cannot be restored.
+    /// Incomplete, or the stored file has changed. The snapshot cannot be restored.
     Failed,
 }
 
@@ -65,101 +65,102 @@ impl SnapshotState {
     }
 }
 
-/// Why there is a snapshot.
+/// The origin of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "from")]
 pub enum Origin {
-    /// A person or a script asked for it.
+    /// Taken manually by a user or a script.
     Asked,
-    /// A schedule.
+    /// Taken by a schedule.
     Schedule {
-        /// Which.
+        /// The schedule.
         schedule: ScheduleId,
     },
-    /// An operation took it before it changed the cluster, or to restore from it.
+    /// Taken by an operation, before changing the cluster or as a restore source.
     Operation {
-        /// Which.
+        /// The operation.
         operation: OperationId,
     },
-    /// A file that somebody brought.
+    /// Uploaded as a file.
     Upload,
 }
 
-/// What is in a snapshot, at its revision: the proof that a restore brought everything back.
+/// A summary of a snapshot's keys at its revision, used to verify a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Content {
-    /// Live keys.
+    /// Number of live keys.
     pub keys: Wide,
-    /// SHA-256 in hex over all live keys in order: for each its length (u32, little endian), the key, the value's length (u32), the
-    /// value, and its `mod_revision` (i64).
+    /// Hex SHA-256 of all live keys in order. Each contributes the key length (u32, little endian), the key, the value
+    /// length (u32), the value and its `mod_revision` (i64).
     pub digest: String,
 }
 
-/// A snapshot as the console knows it.
+/// A snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Snapshot {
-    /// Its id.
+    /// ID.
     pub id: SnapshotId,
-    /// The vault that keeps it.
+    /// The backup storage that holds the snapshot.
     pub vault: VaultId,
-    /// The cluster it is of, while that is under management; none for one that was uploaded for none.
+    /// The source cluster, while the console manages it; null for an upload without a cluster.
     pub cluster: Option<ClusterId>,
     /// The cluster whose roles count while `cluster` is none: the one it was of until that was forgotten, or that it is uploaded for while
     /// it comes. The server alone knows it.
     #[serde(skip)]
     pub roles_of: Option<ClusterId>,
-    /// The name that cluster had.
+    /// Name of the source cluster.
     pub cluster_name: String,
-    /// Name of its file, without what the vault puts before it: `20261123-181702-billing-etcd-backup.db`, and `.age` behind it
-    /// where it is encrypted.
+    /// File name without the storage prefix, such as `20261123-181702-billing-etcd-backup.db`. Encrypted files end in
+    /// `.age`.
     pub name: String,
-    /// How far it is.
+    /// State.
     pub state: SnapshotState,
-    /// When it was begun.
+    /// Start time.
     pub at: Timestamp,
-    /// Who asked for it.
+    /// Who requested the snapshot.
     pub actor: String,
-    /// Why.
+    /// Origin.
     pub origin: Origin,
-    /// Name of the member it came from; empty for one that was uploaded.
+    /// Name of the source member; empty for an upload.
     pub member: String,
-    /// etcd's number of the cluster in hex; empty where nobody knows.
+    /// etcd's cluster ID in hex; empty if unknown.
     pub etcd_cluster: String,
-    /// The member's version. Of a database that nobody knows the member of, the line that it names, as its first release: `3.6.0`. None
-    /// where it names none.
+    /// The source member's etcd version. If the member is unknown, the first release of the minor version recorded in
+    /// the database, such as `3.6.0`. Null if none is recorded.
     pub version: Option<Version>,
-    /// The revision it shows; none until it was read.
+    /// The snapshot's revision; null until it has been read.
     pub revision: Option<Wide>,
-    /// Bytes of the database so far.
+    /// Bytes received so far.
     pub bytes: Wide,
-    /// Bytes of the database in all, as etcd told when it began.
+    /// Total size in bytes, as etcd reported it at the start.
     pub expected: Wide,
-    /// SHA-256 of the database in hex, with etcd's own trailing digest where it has one; empty until it is whole.
+    /// Hex SHA-256 of the database, including etcd's trailing checksum if present; empty until the snapshot is
+    /// complete.
     pub sha256: String,
-    /// Whether etcd's own digest at its end was there and right; none where it is missing, as in a copied database.
+    /// Whether the file ends with a valid etcd checksum; null if it has none, as in a copied database file.
     pub sealed_by_etcd: Option<bool>,
-    /// The etcd alarms (`NOSPACE`, `CORRUPT`) that a cluster restored from it inherits; null if they are unknown.
+    /// The etcd alarms (`NOSPACE`, `CORRUPT`) that a cluster restored from this snapshot inherits; null if unknown.
     #[serde(default)]
     pub alarms: Option<Vec<String>>,
     /// The member had keys in the v2 store. Snapshots contain v3 data only.
     #[serde(default)]
     pub omits_v2_data: bool,
-    /// What is in it, once that was gone through.
+    /// Key count and checksum, once the snapshot has been verified.
     pub content: Option<Content>,
-    /// Bytes in the vault are encrypted.
+    /// Whether the stored file is encrypted.
     pub encrypted: bool,
-    /// The console keeps no identity that decrypts it: it can be downloaded, and nothing else.
+    /// The console has no identity to decrypt the snapshot, so it can only be downloaded.
     #[serde(default)]
     pub locked: bool,
-    /// When that was tried, etcd would not restore it, or not start with it; `problem` has its words.
+    /// etcd could not restore the snapshot or start from it. `problem` contains etcd's error.
     #[serde(default)]
     pub refused: bool,
-    /// Retention leaves it alone, and nobody can delete it.
+    /// Whether the snapshot is protected from retention and deletion.
     pub protected: bool,
-    /// What is wrong with it, or why its content could not be gone through; empty otherwise.
+    /// The error, or why the snapshot could not be verified; otherwise empty.
     pub problem: String,
 }
 
@@ -214,80 +215,80 @@ const LOCKED: &str =
     "the snapshot is encrypted, and the console has no identity to decrypt it: add the age identity to its \
      backup storage first";
 
-/// What lies beside a snapshot in its vault as JSON: whoever finds the vault needs no console to use it.
+/// The JSON manifest stored next to a snapshot, so that the snapshot can be used without the console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Manifest {
-    /// The snapshot, as it was when it became good.
+    /// The snapshot's metadata at the time of completion.
     pub snapshot: Snapshot,
-    /// Name of the file that holds the members' configurations; none where none could be read.
+    /// Name of the file that contains the members' configuration; null if no configuration could be read.
     pub configurations: Option<String>,
 }
 
-/// Files of a member, for the bundle: the guide asks to back up the configuration of every node too.
+/// The configuration files of a member, backed up with a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberFiles {
     /// The member's name.
     pub member: String,
-    /// Path and text of each; a file that could not be read is named in `problem`.
+    /// Path and content of each file. `problem` names files that could not be read.
     pub files: Vec<(String, String)>,
-    /// What could not be read, in words; empty if all was.
+    /// Read errors; empty if all files were read.
     pub problem: String,
 }
 
-/// What lies beside a snapshot in its vault, as it was read.
+/// The manifest and configuration files stored next to a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Bundle {
-    /// The manifest; none where it is not there.
+    /// The manifest; null if it is missing.
     pub manifest: Option<Manifest>,
-    /// The members' files; none of a snapshot that was uploaded.
+    /// The members' configuration files; empty for an upload.
     pub members: Vec<MemberFiles>,
-    /// Why the members' files could not be read, in words; empty if they were, or are none.
+    /// Why the configuration files could not be read; empty if they were read or do not exist.
     pub problem: String,
 }
 
-/// Where a restore is tried out.
+/// A request to run a restore drill.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewDrill {
-    /// A registered host; the console's own machine without one.
+    /// The registered host to run the drill on; null for the console's machine.
     #[serde(default)]
     pub host: Option<HostId>,
 }
 
-/// A restore that was tried out.
+/// A restore drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Drill {
-    /// Its id.
+    /// ID.
     pub id: DrillId,
     /// The snapshot.
     pub snapshot: SnapshotId,
-    /// The snapshot's name, which outlives it.
+    /// The snapshot's name, retained after the snapshot is deleted.
     pub snapshot_name: String,
-    /// The cluster that the snapshot is of, even when that is not under management any more.
+    /// The snapshot's source cluster, even if it was removed from the console.
     pub cluster: Option<ClusterId>,
-    /// When it began.
+    /// Start time.
     pub at: Timestamp,
-    /// When it ended; none while it runs.
+    /// End time; null while the drill is running.
     pub ended_at: Option<Timestamp>,
-    /// From the vault's bytes to an etcd that answers, in milliseconds.
+    /// Recovery time in milliseconds, from reading the backup storage until etcd responds.
     pub recovered_millis: Option<Wide>,
-    /// What was found in the restored etcd.
+    /// Key count and checksum of the restored etcd.
     pub content: Option<Content>,
-    /// Why it failed; empty while it runs, and if it was right.
+    /// Error message; empty while the drill is running or if it passed.
     pub problem: String,
-    /// Who asked for it.
+    /// Who requested the drill.
     pub actor: String,
-    /// The host that it was made on; none for the console's own machine, and for a host that is not registered any more.
+    /// The host that ran the drill; null for the console's machine or a host that is no longer registered.
     pub host: Option<HostId>,
-    /// The host's name, which outlives it; empty for the console's own machine.
+    /// The host's name, retained after the host is removed; empty for the console's machine.
     pub host_name: String,
-    /// Something of it may still be on its host; it is removed once the host answers.
+    /// Leftovers of the drill may remain on the host. They are removed when the host is reachable.
     pub left: bool,
-    /// Somebody ended it before it could say anything about the snapshot.
+    /// Whether the drill was cancelled before it produced a result.
     pub cancelled: bool,
 }

@@ -4,7 +4,7 @@
 use crate::{ids::SshKeyId, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The public half of a key.
+/// An SSH public key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PublicHalf {
@@ -14,35 +14,35 @@ pub struct PublicHalf {
     pub fingerprint: String,
 }
 
-/// A private key that was imported, an agent that holds some, or the console's own key of before.
+/// An imported private key, an SSH agent, or a previous console key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SshKey {
-    /// Id.
+    /// ID.
     pub id: SshKeyId,
-    /// Its name in the console, unique.
+    /// Unique name in the console.
     pub name: String,
-    /// The socket of the agent, on the console's machine; none for a key that the console holds.
+    /// The agent socket on the console's machine; null for a key stored in the console.
     pub socket: Option<String>,
-    /// The key that the console holds; or what the agent offers now.
+    /// The stored key, or the keys that the agent currently offers.
     pub keys: Vec<PublicHalf>,
-    /// Why the agent does not say what it offers; empty when it does.
+    /// Why the agent's keys could not be listed; empty on success.
     pub problem: String,
-    /// Names of the hosts that are entered with it.
+    /// Names of the hosts that use this key.
     pub hosts: Vec<String>,
-    /// When it was added.
+    /// When the key was added.
     pub created_at: Timestamp,
-    /// Since when it is not the console's own any more; its hosts have to be given the present one. None for all others.
+    /// When this key stopped being the console's key; its hosts still need the current key. Null for all other keys.
     #[serde(default)]
     pub own_until: Option<Timestamp>,
 }
 
-/// Parameters of the kind `rotate_ssh_key`.
+/// Parameters of `rotate_ssh_key`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RotateSshKeyParams {
-    /// No new key is made: the hosts that an earlier rotation left behind are given the present one.
+    /// Install the current key on the hosts that an earlier rotation missed, instead of generating a new key.
     #[serde(default)]
     pub finish: bool,
 }

@@ -20,16 +20,16 @@ pub const SOON_MILLIS: u64 = 7 * 86_400_000;
 
 const DAY_MILLIS: i64 = 86_400_000;
 
-/// When a token ends by itself.
+/// The expiry of an API token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TokenExpiry {
-    /// So many days from now.
+    /// A number of days from now.
     Days(u32),
-    /// At this moment.
+    /// A specific time.
     At(Timestamp),
-    /// Not before it is revoked.
+    /// No expiry; valid until revoked.
     Never,
 }
 
@@ -74,25 +74,25 @@ impl FromStr for TokenExpiry {
     }
 }
 
-/// A token to be.
+/// A request to create an API token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CreateToken {
-    /// What uses it.
+    /// Name that identifies the token's purpose.
     pub name: String,
-    /// Role, at most the owner's.
+    /// Role; cannot exceed the owner's role.
     pub role: Role,
-    /// Whether it may start destructive operations.
+    /// Whether the token can start destructive operations.
     #[serde(default)]
     pub destructive: bool,
-    /// The clusters it is for; all that its owner sees when there is none.
+    /// The clusters that the token can access; empty for all clusters visible to the owner.
     #[serde(default)]
     pub clusters: Vec<ClusterId>,
-    /// When it ends; after 90 days unless said otherwise.
+    /// Expiry; 90 days by default.
     #[serde(default)]
     pub expires: TokenExpiry,
-    /// The service user that it is for; oneself without. Takes an admin.
+    /// The service account that owns the token, which requires the admin role; null for the caller.
     #[serde(default)]
     pub owner: Option<UserId>,
 }
@@ -105,31 +105,31 @@ impl CreateToken {
     }
 }
 
-/// An API token in the list.
+/// An API token summary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenSummary {
-    /// Id.
+    /// ID.
     pub id: TokenId,
-    /// What uses it.
+    /// Name that identifies the token's purpose.
     pub name: String,
     /// The owner's user name.
     pub owner: String,
-    /// Role; in each cluster and in the console at most the owner's there counts.
+    /// Role, limited by the owner's role in each cluster and in the console.
     pub role: Role,
-    /// The clusters it is for; all that its owner sees when there is none.
+    /// The clusters that the token can access; empty for all clusters visible to the owner.
     pub clusters: Vec<ClusterId>,
-    /// Whether destructive operations are allowed (they need `confirm` as well).
+    /// Whether destructive operations are allowed. They also require `confirm`.
     pub destructive: bool,
-    /// When it was made.
+    /// Creation time.
     pub created_at: Timestamp,
-    /// Who made it, as rows of the audit trail name one.
+    /// Who created the token, as named in the audit log.
     pub made_by: String,
-    /// When it ends, or ended; none for never.
+    /// Expiry time; null if the token never expires.
     pub expires_at: Option<Timestamp>,
-    /// When it was last used, to the minute.
+    /// Time of the last use, to the minute.
     pub last_used: Option<Timestamp>,
-    /// The address it was last used from; empty before, and where nobody knows.
+    /// Client address of the last use; empty if the token is unused or the address is unknown.
     pub last_source: String,
 }
 

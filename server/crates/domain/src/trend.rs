@@ -4,22 +4,21 @@
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// How a cluster's measures went, oldest point first; all lists are equally long.
+/// Time series of cluster metrics, oldest point first. All series have the same length.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Trend {
-    /// When the newest step ends.
+    /// End time of the latest interval.
     pub until: Timestamp,
-    /// Seconds of a step.
+    /// Interval length in seconds.
     pub step_seconds: u32,
-    /// KiB of the greatest database among the members.
+    /// Size of the largest member database in KiB.
     pub db_kib: Vec<Option<u32>>,
-    /// Revisions in a thousand seconds.
+    /// Revisions per 1000 seconds.
     pub revision_rate: Vec<Option<u32>>,
-    /// Microseconds in which 99 of 100 commits were on disk: of the write-ahead log or the backend, and of the member where that took
-    /// longest.
+    /// 99th percentile of WAL fsync or backend commit latency in microseconds; the highest value of any member.
     pub commit_micros: Vec<Option<u32>>,
-    /// Microseconds in which 99 of 100 messages went to a peer and back, where that took longest.
+    /// 99th percentile of peer round-trip time in microseconds; the highest value of any peer.
     pub rtt_micros: Vec<Option<u32>>,
 }
 

@@ -14,93 +14,93 @@ pub const PASSWORD_MIN: usize = 12;
 /// The greatest number of characters of a password.
 pub const PASSWORD_MAX: usize = 256;
 
-/// Who is logged in, as the page knows it.
+/// The logged-in user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SessionInfo {
-    /// The user's id.
+    /// User ID.
     pub user: UserId,
     /// The user's name.
     pub name: String,
-    /// The role in the console right now.
+    /// Current console role.
     pub role: Role,
-    /// The clusters with a role of their own, as far as they are seen.
+    /// Per-cluster roles, for visible clusters.
     pub clusters: Vec<RoleIn>,
-    /// The rules for keys, as far as their clusters are seen.
+    /// Key access rules, for visible clusters.
     #[serde(default)]
     pub key_rules: Vec<KeyRule>,
-    /// Whether a code is asked for beside the password.
+    /// Whether two-factor authentication is enabled.
     pub second_factor: bool,
-    /// Whether there is a password; without one, a provider of single sign-on proves who it is.
+    /// Whether the user has a password. Users without one authenticate through single sign-on.
     pub password: bool,
-    /// Until when destructive operations need no new password; none if one is needed.
+    /// Until when destructive operations need no re-authentication; null if it is required now.
     pub reauthenticated_until: Option<Timestamp>,
 }
 
-/// A user in the list.
+/// A user summary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UserSummary {
-    /// Id.
+    /// ID.
     pub id: UserId,
     /// Login name.
     pub name: String,
-    /// Whether it is a person.
+    /// Account type.
     pub kind: UserKind,
-    /// Role in the console.
+    /// Console role.
     pub role: Role,
-    /// The clusters with a role of their own.
+    /// Per-cluster roles.
     pub clusters: Vec<RoleIn>,
-    /// Whether a code is asked for beside the password.
+    /// Whether two-factor authentication is enabled.
     pub second_factor: bool,
-    /// Whether a provider of single sign-on vouches for the user: each login by it sets the role anew.
+    /// Whether the user is linked to a single sign-on provider. Each login through the provider updates the role.
     pub provider: bool,
-    /// Whether the account may log in.
+    /// Account state.
     pub state: UserState,
-    /// When it was made.
+    /// Creation time.
     pub created_at: Timestamp,
     /// Last successful login, if any.
     pub last_login: Option<Timestamp>,
-    /// How many API tokens it has that have not ended.
+    /// Number of active API tokens.
     pub tokens: u32,
 }
 
-/// Who stands behind a user.
+/// The type of an account.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum UserKind {
-    /// A person, who logs in.
+    /// A person who logs in.
     #[default]
     Person,
-    /// A program: it never logs in, and does what its tokens do. Admins make them.
+    /// A service account, created by an admin. It cannot log in and acts only through API tokens.
     Service,
 }
 
-/// Whether a user can log in; for a service user whether its tokens work.
+/// Whether a user can log in, or whether a service account's tokens are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum UserState {
-    /// Invited: the one-time code was not used yet.
+    /// Invited; the one-time code has not been used yet.
     Invited,
     /// Can log in.
     Active,
-    /// Cannot log in; all sessions and tokens are dead.
+    /// Cannot log in; all sessions and tokens are invalid.
     Disabled,
 }
 
-/// Of whom a second factor is asked.
+/// Who must use two-factor authentication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RequiredFor {
-    /// Of nobody; who has one is asked for it all the same.
+    /// No one. Users who enabled it must still enter a code.
     #[default]
     Nobody,
-    /// Of whoever is an admin, be it in one cluster.
+    /// Users with the admin role in the console or in any cluster.
     Admins,
-    /// Of everybody.
+    /// All users.
     Everyone,
 }
 
@@ -122,12 +122,13 @@ impl RequiredFor {
     }
 }
 
-/// What is asked of people who log in.
+/// The login policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LoginPolicy {
-    /// Of whom a second factor is asked. Those without one make it at their next login, and can do nothing else before.
+    /// Who must use two-factor authentication. Users without it must set it up at their next login before they can do
+    /// anything else.
     pub second_factor: RequiredFor,
 }
 
@@ -174,35 +175,35 @@ pub struct RecoveryCodes {
     pub codes: Vec<String>,
 }
 
-/// A browser that somebody is logged in with.
+/// A browser session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SessionSummary {
-    /// Id.
+    /// ID.
     pub id: SessionId,
-    /// Whose it is.
+    /// User ID.
     pub user: UserId,
     /// The user's name.
     pub name: String,
-    /// When the login was.
+    /// Login time.
     pub since: Timestamp,
-    /// Last request, to the minute.
+    /// Time of the last request, to the minute.
     pub seen: Timestamp,
     /// The client's address at login.
     pub source: String,
-    /// The browser in words, as it called itself at login; may be empty.
+    /// The browser, as it identified itself at login; can be empty.
     pub browser: String,
-    /// Whether it is the one that asks.
+    /// Whether this is the caller's session.
     pub this: bool,
 }
 
-/// A fresh one-time code; shown once and never again. No `Debug`: it is a secret until it is used.
+/// A new one-time code. It is shown only once and must be kept secret until it is used.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OneTimeCode {
-    /// The code to type or to put in the URL fragment.
+    /// The code to enter or to put in the URL fragment.
     pub code: String,
-    /// When it ends.
+    /// Expiry time.
     pub expires_at: Timestamp,
 }
 

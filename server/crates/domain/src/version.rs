@@ -228,15 +228,15 @@ const MARKS: [(Version, Version, Mark); 9] = [
 pub const OFFERED: [Version; 4] =
     [Version::new(3, 5, 33), Version::new(3, 5, 30), Version::new(3, 5, 16), Version::new(3, 6, 14)];
 
-/// One of them, as a source has it.
+/// An etcd version offered for installation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Offer {
     /// The version.
     pub version: Version,
-    /// Whether the source holds it, as far as the console can see.
+    /// Whether the download source has this version, as far as the console can determine.
     pub held: bool,
-    /// What stands against it, a sentence each.
+    /// Known issues, one sentence each.
     pub marks: Vec<String>,
 }
 

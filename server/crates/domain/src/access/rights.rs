@@ -11,18 +11,18 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// What one is in one cluster.
+/// A user's role in one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterRole {
-    /// The cluster is not there for this user.
+    /// No access. The cluster is hidden from the user.
     None,
-    /// As [`Role::Viewer`].
+    /// The viewer role.
     Viewer,
-    /// As [`Role::Operator`].
+    /// The operator role.
     Operator,
-    /// As [`Role::Admin`].
+    /// The admin role.
     Admin,
 }
 
@@ -64,14 +64,14 @@ impl FromStr for ClusterRole {
     }
 }
 
-/// A role in one cluster, in place of the one in the console.
+/// A per-cluster role, which overrides the console role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RoleIn {
     /// The cluster.
     pub cluster: ClusterId,
-    /// What one is there.
+    /// The role in this cluster.
     pub role: ClusterRole,
 }
 

@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 /// The unit that the guide installs.
 pub const GUIDES_UNIT: &str = "etcd.service";
 
-/// How etcd lies on a member's host. The default is the guide's: a unit `etcd.service` that reads `/etc/etcd/etcd.conf`.
+/// The etcd unit and configuration file on a member's host. The default is `etcd.service` with `/etc/etcd/etcd.conf`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Layout {
-    /// Its systemd unit; empty when it runs under none that can be stopped and started.
+    /// The systemd unit; empty if etcd has no unit that the console can stop and start.
     pub unit: String,
-    /// Its YAML configuration; empty when it has none.
+    /// Path of the YAML configuration file; empty if there is none.
     pub conf: String,
-    /// Why the console leaves alone what it does not understand, in words; empty when it understands all of it.
+    /// Why the console cannot manage this member's service or files; empty if it can manage both.
     pub not_here: String,
 }
 

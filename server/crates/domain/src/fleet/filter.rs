@@ -9,13 +9,13 @@ const QUERY_MAX: usize = 200;
 /// The most characters of a saved filter's name.
 const NAME_MAX: usize = 60;
 
-/// A filter that a user keeps.
+/// A user's saved filter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SavedFilter {
-    /// Its name, unique to its user whatever its case.
+    /// Name, unique per user (case-insensitive).
     pub name: String,
-    /// The words.
+    /// Filter expression.
     pub query: String,
 }
 

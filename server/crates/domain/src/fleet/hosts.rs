@@ -9,16 +9,16 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Which of the registered hosts something is about. What is left out narrows nothing: with neither it is about all of them.
+/// A selection of registered hosts. Omitting both fields selects all hosts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HostsWanted {
-    /// These.
+    /// Only hosts with these IDs.
     #[serde(default)]
     pub hosts: Option<Vec<HostId>>,
-    /// Those that this filter lets through: words apart by blanks, `env=prod` for a label, `check=clock` for a check that is not
-    /// passed, `-` before what must not be found.
+    /// Only hosts that match this filter: space-separated terms, `env=prod` for a label, `check=clock` for a check that
+    /// did not pass, and a leading `-` to exclude matches.
     #[serde(default)]
     pub filter: Option<String>,
 }
@@ -35,17 +35,17 @@ impl HostsWanted {
     }
 }
 
-/// How far a look at many hosts is.
+/// The progress of a bulk host check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostSweep {
-    /// Hosts that were looked at.
+    /// Number of hosts checked.
     pub done: u32,
-    /// Of so many; 0 when there was no such look since the console started.
+    /// Total number of hosts; 0 if no bulk check has run since the console started.
     pub of: u32,
-    /// How many of those looked at did not let the console look: they were not reached, or nobody trusts their key.
+    /// Number of hosts that could not be checked because they were unreachable or their host key is not trusted.
     pub failed: u32,
-    /// Whether it goes on. One that does not and is not done was cancelled.
+    /// Whether the check is running. A check that is neither running nor complete was cancelled.
     pub running: bool,
 }
 

@@ -12,19 +12,20 @@ const AHEAD_DAYS: i64 = 90;
 /// The most characters of a reason.
 const REASON_MAX: usize = 200;
 
-/// A maintenance of a cluster.
+/// A maintenance window of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Maintenance {
-    /// When it begins.
+    /// Start time.
     pub from: Timestamp,
-    /// When it ends by itself.
+    /// End time.
     pub until: Timestamp,
-    /// Why.
+    /// Reason.
     pub reason: String,
-    /// Who works there, as audit rows say it.
+    /// Who set the window, as named in the audit log.
     pub actor: String,
-    /// The user who works there, or whose token does; nobody else starts operations meanwhile.
+    /// The user who set the window, or the owner of the token that did. Other users cannot start operations during the
+    /// window.
     pub user: UserId,
 }
 
@@ -52,16 +53,16 @@ impl Maintenance {
     }
 }
 
-/// A maintenance as it is asked for.
+/// A request to set a maintenance window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NewMaintenance {
-    /// When it begins; now without it, or when that is over.
+    /// Start time; now if omitted or in the past.
     #[serde(default)]
     pub from: Option<Timestamp>,
-    /// When it ends by itself.
+    /// End time.
     pub until: Timestamp,
-    /// Why: others read it where they are kept off.
+    /// Reason, shown to users who are blocked by the window.
     pub reason: String,
 }
 

@@ -19,18 +19,18 @@ pub const DOCUMENT_MAX: u64 = 64 << 20;
 /// that comes to some 300 MB.
 pub const FILE_KEYS_MAX: usize = 10_000_000;
 
-/// What becomes of a key that is there already.
+/// How existing keys are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ImportMode {
-    /// It stays as it is.
+    /// Keep existing keys.
     #[default]
     Skip,
-    /// It is replaced.
+    /// Overwrite existing keys.
     Overwrite,
-    /// It is replaced if its `mod_revision` is the one in the file, and else stays. One that the file tells a revision of and that is
-    /// gone was deleted since, and stays so.
+    /// Overwrite a key only if its `mod_revision` matches the file. A key that has a revision in the file but has since
+    /// been deleted is not recreated.
     OnlyIfUnchanged,
 }
 
@@ -55,9 +55,9 @@ impl ImportMode {
 pub struct DeleteKeysParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// Keys that start so; empty for all.
+    /// Key prefix; empty for all keys.
     pub prefix: Key,
-    /// Only what was there at this revision, and is unchanged since; the plan fills it in.
+    /// Delete only keys that existed at this revision and have not changed since. Set by the plan.
     #[serde(default)]
     pub revision: Option<Wide>,
 }
@@ -69,14 +69,14 @@ pub struct DeleteKeysParams {
 pub struct ImportKeysParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// A file of keys that the console keeps for this cluster.
+    /// A key file stored in the console for this cluster.
     pub file: KeyFileId,
-    /// What becomes of keys that are there already.
+    /// How existing keys are handled.
     pub mode: ImportMode,
-    /// Keys that changed after this revision stay as they are; the plan fills it in.
+    /// Keys modified after this revision are not changed. Set by the plan.
     #[serde(default)]
     pub revision: Option<Wide>,
-    /// What all keys of the file start with; the plan fills it in.
+    /// The common prefix of all keys in the file. Set by the plan.
     #[serde(default)]
     pub prefix: Option<Key>,
 }
@@ -86,21 +86,21 @@ pub struct ImportKeysParams {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CopyKeysParams {
-    /// The cluster that they are copied to.
+    /// Destination cluster.
     pub cluster: ClusterId,
-    /// The cluster that they are copied from.
+    /// Source cluster.
     pub from: ClusterId,
-    /// Keys that start so; empty for all.
+    /// Source prefix; empty for all keys.
     pub prefix: Key,
-    /// What they start with instead; the same, if none.
+    /// Destination prefix; null to keep the source prefix.
     #[serde(default)]
     pub to_prefix: Option<Key>,
-    /// What becomes of keys that are there already.
+    /// How existing keys are handled.
     pub mode: ImportMode,
-    /// As they were at this revision of `from`; the plan fills it in.
+    /// The revision of the source cluster to copy. Set by the plan.
     #[serde(default)]
     pub revision: Option<Wide>,
-    /// What changed in `cluster` after this revision of it stays as it is; the plan fills it in.
+    /// A revision of the destination cluster. Keys modified there after this revision are not changed. Set by the plan.
     #[serde(default)]
     pub seen: Option<Wide>,
 }
@@ -112,45 +112,45 @@ impl CopyKeysParams {
     }
 }
 
-/// A file of keys that the console keeps, sealed.
+/// A key file that the console stores encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyFile {
-    /// Its id.
+    /// ID.
     pub id: KeyFileId,
-    /// The cluster whose keys it is for.
+    /// The cluster that the file belongs to.
     pub cluster: ClusterId,
-    /// What it was called.
+    /// Original file name.
     pub name: String,
-    /// Bytes, as it is kept.
+    /// Stored size in bytes.
     pub bytes: Wide,
-    /// Keys in it.
+    /// Number of keys.
     pub keys: Wide,
-    /// When it came.
+    /// Creation time.
     pub at: Timestamp,
-    /// Who brought it.
+    /// Who created the file.
     pub actor: String,
-    /// Why it is kept: `uploaded`, `before delete_keys op-…`.
+    /// Origin of the file, such as an upload or the operation that saved it.
     pub why: String,
-    /// It is dropped then.
+    /// Expiry time.
     pub until: Timestamp,
     /// How the upload was parsed. Absent for files that the console wrote and for uploads to release 0.1.0.
     #[serde(default)]
     pub parsed: Option<ParseReport>,
 }
 
-/// What an import would do with a key.
+/// The action that an import would take on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ImportWhat {
-    /// It is not there, and is made.
+    /// Create the key.
     Add,
-    /// It is replaced.
+    /// Overwrite the key.
     Change,
-    /// It has the value already.
+    /// None: the key already has this value.
     Same,
-    /// It is there with another value, and stays.
+    /// Skip the key, which exists with a different value.
     Skip,
 }
 
@@ -166,93 +166,94 @@ impl ImportWhat {
     }
 }
 
-/// A key of a file, and what would become of it.
+/// The planned action for one key of an import file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ImportChange {
     /// The key.
     pub key: Key,
-    /// What would be done.
+    /// The action.
     pub what: ImportWhat,
-    /// The line of the file where it stands, from 1.
+    /// Line number in the file, starting at 1.
     pub line: Wide,
 }
 
-/// A place in a kept file of keys. Whoever asks gives back what an answer named.
+/// A cursor in a stored key file. Pass back the value from a previous response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FilePlace {
-    /// The part of the file, from 0.
+    /// Index of the file part, starting at 0.
     pub part: u32,
-    /// Records of the part that are passed over.
+    /// Number of records to skip in that part.
     pub skip: u32,
-    /// Records in the parts before it.
+    /// Number of records in the preceding parts.
     pub before: Wide,
 }
 
-/// How an import is looked at before there is one. Asked again with `from` until there is no `next`: an answer covers what can be
-/// looked at in some seconds, so that it can be shown as it goes and given up.
+/// A request to preview an import. Each request scans for a few seconds. To continue, repeat it with `from` set to the
+/// previous `next` until `next` is null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PreviewQuery {
-    /// What becomes of keys that are there already.
+    /// How existing keys are handled.
     pub mode: ImportMode,
-    /// The `next`, or the `unnamed`, of the answer before; the beginning, if none.
+    /// The `next` or `unnamed` value of the previous response; null to start at the beginning.
     #[serde(default)]
     pub from: Option<FilePlace>,
-    /// Go no further than it takes to name the next 100 keys.
+    /// Stop scanning once the next 100 keys have been listed.
     #[serde(default)]
     pub names: bool,
 }
 
-/// What an import would do with a part of a file.
+/// The import preview for a part of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ImportPreview {
-    /// Records that were looked at for this answer.
+    /// Number of records scanned for this response.
     pub looked: Wide,
-    /// Records of the whole file.
+    /// Total number of records in the file.
     pub of: Wide,
-    /// Keys that would be made.
+    /// Number of keys that would be created.
     pub adds: Wide,
-    /// Keys that would be replaced.
+    /// Number of keys that would be overwritten.
     pub changes: Wide,
-    /// Keys that have their value already.
+    /// Number of keys that already have the same value.
     pub same: Wide,
-    /// Keys that are there with another value, and would stay.
+    /// Number of keys that have a different value and would be skipped.
     pub skipped: Wide,
-    /// Records that cannot be written: the line of each in the file that was uploaded, from 1, and why; the first 100.
+    /// The first 100 records that cannot be written, each with its line number in the uploaded file (starting at 1) and
+    /// the reason.
     pub problems: Vec<(Wide, String)>,
-    /// The first 100 keys that differ from what is there.
+    /// The first 100 keys that differ from the cluster.
     pub sample: Vec<ImportChange>,
-    /// Where keys begin that were counted for this answer and are not in `sample`; none when all are.
+    /// Cursor of the first key that this response counts but does not list in `sample`; null if all are listed.
     pub unnamed: Option<FilePlace>,
-    /// `from` of the next question; none when the file was looked at to its end.
+    /// The `from` value for the next request; null at the end of the file.
     pub next: Option<FilePlace>,
     /// How the upload was parsed: its format and any warnings.
     #[serde(default)]
     pub parsed: Option<ParseReport>,
 }
 
-/// The value of a key of a comparison, on both sides.
+/// A request to compare the values of two keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CompareValueQuery {
     /// The key.
     pub key: Key,
-    /// As it was at this revision; now, if none.
+    /// Revision of the key; null for the current revision.
     #[serde(default)]
     pub revision: Option<Wide>,
-    /// With one of this cluster; the same, if none.
+    /// The cluster to compare with; null for the same cluster.
     #[serde(default)]
     pub other: Option<ClusterId>,
-    /// With this key; the same, if none.
+    /// The key to compare with; null for the same key.
     #[serde(default)]
     pub other_key: Option<Key>,
-    /// As the other one was at this revision; now, if none.
+    /// Revision of the other key; null for the current revision.
     #[serde(default)]
     pub other_revision: Option<Wide>,
 }
@@ -264,26 +265,27 @@ impl CompareValueQuery {
     }
 }
 
-/// What is compared. Asked again with `after`, `revision` and `other_revision` of the answer before until there is no `next`.
+/// A request to compare two prefixes. To continue, repeat it with `after`, `revision` and `other_revision` from the
+/// previous response until `next` is null.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CompareQuery {
-    /// Keys that start so; empty for all.
+    /// Key prefix; empty for all keys.
     pub prefix: Key,
-    /// As they were at this revision; now, if none.
+    /// Revision of this side; null for the current revision.
     #[serde(default)]
     pub revision: Option<Wide>,
-    /// With those of this cluster; the same, if none.
+    /// The cluster to compare with; null for the same cluster.
     #[serde(default)]
     pub other: Option<ClusterId>,
-    /// With those that start so; the same, if none.
+    /// The prefix to compare with; null for the same prefix.
     #[serde(default)]
     pub other_prefix: Option<Key>,
-    /// With those that were there at this revision; now, if none.
+    /// Revision of the other side; null for the current revision.
     #[serde(default)]
     pub other_revision: Option<Wide>,
-    /// The `next` of the answer before.
+    /// The `next` value of the previous response.
     #[serde(default)]
     pub after: Option<Key>,
 }
@@ -300,11 +302,11 @@ impl CompareQuery {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DifferenceKind {
-    /// The other side does not have it.
+    /// The key exists only on this side.
     OnlyHere,
-    /// Only the other side has it.
+    /// The key exists only on the other side.
     OnlyThere,
-    /// Both have it, with different values.
+    /// The key exists on both sides with different values.
     Differs,
 }
 
@@ -314,26 +316,26 @@ pub enum DifferenceKind {
 pub struct KeyDifference {
     /// The key without the prefix.
     pub key: Key,
-    /// How it differs.
+    /// Type of difference.
     pub kind: DifferenceKind,
-    /// What is known of it here.
+    /// Key metadata on this side.
     pub here: Option<KeyMeta>,
-    /// What is known of it there.
+    /// Key metadata on the other side.
     pub there: Option<KeyMeta>,
 }
 
-/// What a comparison found in one slice.
+/// A page of comparison results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ComparePage {
     /// Keys that differ, in order.
     pub differences: Vec<KeyDifference>,
-    /// Keys of this slice that have the same value on both sides.
+    /// Number of keys in this page that have the same value on both sides.
     pub same: Wide,
-    /// `after` of the next question; none when all was compared.
+    /// The `after` value for the next request; null if the comparison is complete.
     pub next: Option<Key>,
-    /// The revision here.
+    /// Revision of this side.
     pub revision: Wide,
-    /// The revision there.
+    /// Revision of the other side.
     pub other_revision: Wide,
 }

@@ -13,61 +13,61 @@ use serde::{Deserialize, Serialize};
 /// so a larger value causes only a warning.
 pub const DEFAULT_VALUE_MAX: usize = 1_572_864 - 4096;
 
-/// How the bytes of a new value are given.
+/// The encoding of a new value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Encoding {
-    /// As they are.
+    /// Plain text.
     #[default]
     Text,
-    /// As base64 (RFC 4648, with padding).
+    /// Base64 (RFC 4648, with padding).
     Base64,
 }
 
-/// What a value is checked for before it is saved.
+/// The syntax validation applied before a value is saved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Syntax {
-    /// Nothing.
+    /// No validation.
     #[default]
     Any,
-    /// That it is JSON.
+    /// The value must be valid JSON.
     Json,
-    /// That it is YAML.
+    /// The value must be valid YAML.
     Yaml,
 }
 
-/// What becomes of a key's lease.
+/// How a write handles the key's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LeaseChoice {
-    /// As it is.
+    /// Keep the current lease.
     #[default]
     Keep,
-    /// The key stays for ever.
+    /// Detach the lease, so that the key does not expire.
     Drop,
-    /// The one that is given.
+    /// Attach the lease in `lease_id`.
     Set,
 }
 
-/// Writes one key.
+/// A request to write a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PutKey {
     /// The key.
     pub key: Key,
-    /// Its `mod_revision` as seen; 0 for a key that must not be there yet.
+    /// Expected `mod_revision`; 0 if the key must not exist.
     pub seen: Wide,
     /// The value.
     pub value: String,
-    /// How the value is given.
+    /// Encoding of the value.
     #[serde(default)]
     pub encoding: Encoding,
-    /// What it must be; `any` to save it whatever it is.
+    /// Required syntax of the value; `any` skips validation.
     #[serde(default)]
     pub syntax: Syntax,
     /// What happens to the key's lease. The default is `set` if `lease_id` is given, otherwise `keep`.
@@ -79,92 +79,92 @@ pub struct PutKey {
     pub lease_id: Option<LeaseId>,
 }
 
-/// Takes one key away.
+/// A request to delete a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DeleteKey {
     /// The key.
     pub key: Key,
-    /// Its `mod_revision` as seen.
+    /// Expected `mod_revision`.
     pub seen: Wide,
 }
 
-/// Renames or copies one key, in one transaction; the lease goes along.
+/// A request to rename or copy a key in one transaction. The lease is preserved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MoveKey {
-    /// The key.
+    /// Source key.
     pub from: Key,
-    /// Its `mod_revision` as seen.
+    /// Expected `mod_revision` of the source key.
     pub seen: Wide,
-    /// The new name; must not be there yet.
+    /// Destination key, which must not exist.
     pub to: Key,
-    /// Leave the old one.
+    /// Keep the source key (copy instead of rename).
     #[serde(default)]
     pub keep: bool,
 }
 
-/// Makes a key what it was at a revision.
+/// A request to restore a key to its value at an earlier revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestoreKey {
     /// The key.
     pub key: Key,
-    /// Its value then.
+    /// The revision to restore.
     pub revision: Wide,
-    /// Its `mod_revision` now as seen; 0 for a key that is not there.
+    /// Expected current `mod_revision`; 0 if the key does not exist.
     pub seen: Wide,
 }
 
-/// How a change ended.
+/// The outcome of a key change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum EditOutcome {
-    /// It was done.
+    /// The change was applied.
     Done,
-    /// Somebody else was faster; nothing was changed. `theirs` is what is there now.
+    /// Compare-and-swap conflict; nothing was changed. `theirs` contains the current value.
     Lost,
 }
 
-/// What became of a change.
+/// The result of a key change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct EditAnswer {
-    /// How it ended.
+    /// Outcome.
     pub outcome: EditOutcome,
-    /// The revision of the change, or the one at which it was lost.
+    /// The revision of the change or of the conflict.
     pub revision: Wide,
-    /// With what it can be taken back, where something was overwritten or deleted.
+    /// ID for undoing the change, if it overwrote or deleted a value.
     pub undo: Option<KeyUndoId>,
-    /// What is there now, after a lost race; none when the key is gone.
+    /// The current value after a conflict; null if the key no longer exists.
     pub theirs: Option<Box<ValueView>>,
-    /// What a reader should know: an answer of etcd was lost and the outcome was read instead, …
+    /// A notice, for example that etcd's response was lost and the outcome was determined by reading the key.
     pub note: String,
 }
 
-/// What the console keeps of a change that can be taken back.
+/// A key change that can be undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyUndo {
-    /// Its id.
+    /// ID.
     pub id: KeyUndoId,
-    /// When the change was made.
+    /// Time of the change.
     pub at: Timestamp,
-    /// By whom.
+    /// Who made the change.
     pub actor: String,
     /// The key.
     pub key: Key,
-    /// Whether the change took the key away.
+    /// Whether the change deleted the key.
     pub deleted: bool,
-    /// The revision of the change; the undo is done only if the key is still as it left it.
+    /// The revision of the change. Undo succeeds only if the key has not changed since.
     pub revision: Wide,
-    /// What is known of the key as it was before.
+    /// Key metadata before the change.
     pub before: KeyMeta,
-    /// Until when it is kept.
+    /// Expiry time of this undo record.
     pub until: Timestamp,
 }
 
@@ -172,35 +172,35 @@ pub struct KeyUndo {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Lease {
-    /// Its id.
+    /// ID.
     pub id: LeaseId,
-    /// Seconds left when it was asked; -1 when it has ended.
+    /// Remaining TTL in seconds at the time of the request; -1 if the lease has expired.
     pub ttl: i64,
-    /// Seconds that it is kept alive for.
+    /// Granted TTL in seconds.
     pub granted: i64,
-    /// The first of its keys that may be seen.
+    /// The first attached keys that the caller can view.
     pub keys: Vec<Key>,
-    /// How many it has; none where etcd does not tell, because one of them is not the console's user's.
+    /// Number of attached keys; null if etcd withholds it because the console's etcd user cannot access one of them.
     pub key_count: Option<u64>,
 }
 
-/// Leases by id, a page of them.
+/// A page of leases, sorted by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LeasePage {
-    /// What is there, each as it was when it was asked.
+    /// The leases, each at the time it was queried.
     pub leases: Vec<Lease>,
-    /// `after` of the page that follows; none on the last one.
+    /// The `after` value for the next page; null on the last page.
     pub next: Option<LeaseId>,
-    /// How many leases the cluster has.
+    /// Total number of leases in the cluster.
     pub all: Wide,
 }
 
-/// Wants a lease.
+/// A request to grant a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GrantLease {
-    /// Seconds; 1 to 9,000,000,000 (etcd's limit).
+    /// TTL in seconds; 1 to 9,000,000,000 (etcd's limit).
     pub ttl: i64,
 }

@@ -16,25 +16,25 @@ pub const MASKED_MAX: usize = 100;
 /// The most hours for which a change can be taken back.
 pub const UNDO_HOURS_MAX: u32 = 720;
 
-/// What a user may do with keys below a prefix. If any of a user's rules concerns a cluster, they replace what the role may do
-/// with that cluster's keys. Names below the prefix may always be seen.
+/// A user's permissions for keys under a prefix. If any rule applies to a cluster, the rules replace the role's key
+/// permissions in that cluster. Key names under the prefix are always visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KeyRule {
-    /// In this cluster; in all of them, if none.
+    /// The cluster; null for all clusters.
     #[serde(default)]
     pub cluster: Option<ClusterId>,
-    /// Keys that start with this; empty for all.
+    /// Key prefix; empty for all keys.
     #[serde(default)]
     pub prefix: Key,
-    /// Values may be read.
+    /// Allow reading values.
     #[serde(default)]
     pub read: bool,
-    /// Keys may be written, leases made and kept alive.
+    /// Allow writing keys, and granting and renewing leases.
     #[serde(default)]
     pub write: bool,
-    /// Keys may be deleted, leases ended.
+    /// Allow deleting keys and revoking leases.
     #[serde(default)]
     pub delete: bool,
 }
@@ -86,16 +86,16 @@ pub(crate) fn may_somewhere(role: Role, rules: &[KeyRule], action: Action, clust
     prefixes(role, rules, action, cluster).is_none_or(|all| !all.is_empty())
 }
 
-/// How the keys of a cluster are handled.
+/// The key settings of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct KeySettings {
-    /// Values below these are shown only after somebody asked for it, which leaves an audit row.
+    /// Prefixes whose values are masked. Revealing a value is recorded in the audit log.
     pub masked: Vec<Key>,
-    /// Audit rows hold a hash of a key instead of the key.
+    /// Record key hashes instead of key names in the audit log.
     pub hash_in_audit: bool,
-    /// For how many hours a change can be taken back; 1 to 720.
+    /// Undo period for key changes in hours; 1 to 720.
     pub undo_hours: u32,
 }
 

@@ -5,22 +5,22 @@ use super::{Key, KeyMeta};
 use crate::{ids::MemberId, plan::DiffLine, time::Timestamp, wide::Wide};
 use serde::{Deserialize, Serialize};
 
-/// How a value is shown.
+/// The display format of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Form {
     /// UTF-8.
     Text,
-    /// JSON, indented; its numbers as they are written.
+    /// Indented JSON, with numbers exactly as stored.
     Json,
     /// JSON as a tree.
     Tree,
-    /// YAML as it is.
+    /// YAML as stored.
     Yaml,
     /// Offset, bytes and ASCII.
     Hex,
-    /// The bytes as they are stored, never unpacked, in base64: what can be changed and written back.
+    /// The stored bytes in base64, never decompressed. This format can be edited and written back.
     Base64,
 }
 
@@ -41,58 +41,58 @@ impl Form {
     }
 }
 
-/// Which value, and how.
+/// A request to read a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ValueQuery {
     /// The key.
     pub key: Key,
-    /// As it was at this revision; now, if none.
+    /// The revision to read; null for the current revision.
     #[serde(default)]
     pub revision: Option<Wide>,
-    /// How it is shown; as it is detected, if none.
+    /// Display format; detected if null.
     #[serde(default)]
     pub form: Option<Form>,
-    /// All of it, not only the beginning.
+    /// Return the whole value without truncation.
     #[serde(default)]
     pub all: bool,
-    /// Show a value that is masked; leaves an audit row.
+    /// Reveal a masked value. This is recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
 }
 
-/// A value as it is shown.
+/// A value formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ValueView {
     /// The key.
     pub key: Key,
-    /// What is known of it; its size is always known here.
+    /// Key metadata, which always includes the size.
     pub meta: KeyMeta,
     /// The revision that was read.
     pub revision: Wide,
-    /// Seconds until its lease ends, when it was read.
+    /// Remaining lease TTL in seconds at the time of the read.
     pub ttl: Option<i64>,
-    /// What the value looks like, once unpacked.
+    /// The detected format, after decompression.
     pub detected: Form,
-    /// The forms that it can be shown in.
+    /// Available display formats.
     pub forms: Vec<Form>,
-    /// The form of `text`.
+    /// The format of `text`.
     pub form: Form,
-    /// The value in that form; empty when it is masked, or when it is a tree.
+    /// The formatted value; empty if the value is masked or the format is `tree`.
     pub text: String,
     /// The lines of the tree.
     pub tree: Vec<TreeLine>,
-    /// Only the beginning is shown.
+    /// Whether the value is truncated.
     pub cut: bool,
-    /// The key lies where secrets do: nothing is shown before it is revealed.
+    /// Whether the value is masked. A masked value is omitted until it is revealed.
     pub masked: bool,
-    /// It is packed with gzip; what is shown is what is inside, but for base64.
+    /// Whether the value is gzip-compressed. All formats except `base64` show the decompressed content.
     pub gzip: bool,
-    /// Whether the whole value is text, and so can be edited as text.
+    /// Whether the whole value is text and can be edited as text.
     pub is_text: bool,
-    /// What Kubernetes keeps there.
+    /// Metadata of the Kubernetes object in the value, if any.
     pub kubernetes: Option<KubernetesObject>,
 }
 
@@ -122,17 +122,17 @@ impl ValueView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TreeLine {
-    /// How deep it is.
+    /// Nesting depth.
     pub depth: u32,
-    /// Name of the field, or number of the item.
+    /// Field name or array index.
     pub name: String,
-    /// A scalar as it is written in the JSON; `{3}` or `[3]` for what has fields or items.
+    /// A scalar as written in the JSON, or the size of an object (`{3}`) or array (`[3]`).
     pub value: String,
-    /// Whether lines below belong to it.
+    /// Whether the line has children.
     pub opens: bool,
 }
 
-/// What a value of Kubernetes says of itself (`k8s.io/apimachinery/pkg/runtime.Unknown`, then `ObjectMeta`).
+/// Metadata of a Kubernetes object, from `k8s.io/apimachinery/pkg/runtime.Unknown` and `ObjectMeta`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KubernetesObject {
@@ -140,47 +140,48 @@ pub struct KubernetesObject {
     pub api_version: String,
     /// `Secret`, `Deployment`, …
     pub kind: String,
-    /// Empty for what lies in none.
+    /// Namespace; empty for cluster-scoped objects.
     pub namespace: String,
-    /// Its name.
+    /// Object name.
     pub name: String,
-    /// How it is kept: `protobuf`, `json`, or `encrypted`.
+    /// Storage encoding: `protobuf`, `json` or `encrypted`.
     pub encoding: String,
 }
 
-/// Which part of a key's history.
+/// A request for a page of a key's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
     /// The key.
     pub key: Key,
-    /// Changes before this revision; the newest ones, if none.
+    /// Return changes before this revision; null for the latest changes.
     #[serde(default)]
     pub before: Option<Wide>,
-    /// How many; at most 200.
+    /// Page size; at most 200.
     pub limit: u32,
-    /// Show values that are masked; leaves an audit row.
+    /// Reveal masked values. This is recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
-    /// Give etcd a minute instead of some seconds to tell what was before the key was made last.
+    /// Wait up to a minute, instead of a few seconds, for history from before the key was last created.
     #[serde(default)]
     pub patient: bool,
 }
 
-/// A part of a key's history, newest first.
+/// A page of a key's history, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HistoryPage {
     /// The changes.
     pub changes: Vec<KeyChange>,
-    /// `before` of the next question; none when nothing older is kept, or etcd did not tell of it in time (`untold`).
+    /// The `before` value for the next request; null if there is no older history or reading it timed out (see
+    /// `untold`).
     pub next: Option<Wide>,
-    /// etcd did not tell in time what was before this revision: ask for it with this as `before`, and with `patient`. None where all
-    /// was told.
+    /// Reading the history before this revision timed out. Retry with this value as `before` and with `patient`. Null
+    /// if there was no timeout.
     #[serde(default)]
     pub untold: Option<Wide>,
-    /// Changes at this revision and before may be gone, because etcd was compacted there; 0 when it never was.
+    /// The compaction revision. Changes at or before it can be missing. 0 if etcd was never compacted.
     pub compacted: Wide,
 }
 
@@ -192,17 +193,17 @@ pub struct KeyChange {
     pub key: Key,
     /// The revision of the change.
     pub revision: Wide,
-    /// Whether it took the key away.
+    /// Whether the change deleted the key.
     pub deleted: bool,
-    /// What is known of it after the change; of a deleted one before.
+    /// Key metadata after the change, or before it for a deletion.
     pub meta: KeyMeta,
-    /// The beginning of the value where it may be read and is text; empty otherwise.
+    /// The beginning of the value, if it is text and the caller can read it; otherwise empty.
     pub text: String,
-    /// The same of the value before, where it is known.
+    /// The beginning of the previous value, if known.
     pub before: Option<String>,
 }
 
-/// What happened below a prefix that a tab watches.
+/// Watch events for a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyNews {
@@ -210,69 +211,68 @@ pub struct KeyNews {
     pub prefix: Key,
     /// The changes, oldest first.
     pub changes: Vec<KeyChange>,
-    /// The revision up to which all is told; more changes of this one may follow.
+    /// The revision up to which changes have been reported. More changes at this revision can follow.
     pub revision: Wide,
-    /// Changes that nobody will tell, because etcd was compacted or too many came at once; in words, empty for none.
+    /// Description of changes that were missed because of a compaction or too many events; empty if none were missed.
     pub missed: String,
-    /// Why nothing comes at the moment; empty while it does.
+    /// Why the watch is interrupted; empty while it works.
     pub problem: String,
 }
 
-/// Two revisions of a key.
+/// A request to compare two revisions of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DiffQuery {
     /// The key.
     pub key: Key,
-    /// As it was at this revision.
+    /// The revision to compare from.
     pub from: Wide,
-    /// Against this revision; now, if none.
+    /// The revision to compare to; null for the current revision.
     #[serde(default)]
     pub to: Option<Wide>,
-    /// Compare values that are masked; leaves an audit row.
+    /// Compare masked values. This is recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
 }
 
-/// How two values differ.
+/// The difference between two values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ValueDiff {
-    /// Line by line; JSON is indented first, bytes are shown as hex.
+    /// Line diff. JSON is indented first, and binary values are shown as hex.
     pub lines: Vec<DiffLine>,
-    /// The bytes are the same.
+    /// The bytes are identical.
     pub same: bool,
-    /// The bytes differ and the JSON says the same.
+    /// The bytes differ, but the JSON is equivalent.
     pub same_json: bool,
-    /// Only the beginnings were compared.
+    /// The values were truncated for the comparison.
     pub cut: bool,
 }
 
 /// The most bytes that each text of a merge has: what etcd takes at most by default (`--max-request-bytes`).
 pub const MERGE_MAX: usize = 1_572_864;
 
-/// Two changes of one text that are to be brought together.
+/// A request for a three-way merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MergeQuery {
-    /// What both began with.
+    /// The common base text.
     pub base: String,
-    /// What one made of it.
+    /// The caller's version.
     pub mine: String,
-    /// What the other made of it.
+    /// The other version.
     pub theirs: String,
 }
 
-/// Two changes of one text brought together, line by line.
+/// The result of a line-based three-way merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Merged {
-    /// The text with both changes. Where both changed the same lines, both stand between [`Merged::BEGIN`],
-    /// [`Merged::BETWEEN`] and [`Merged::END`], each a line.
+    /// The merged text. Conflicts are marked with the lines `<<<<<<< mine`, `=======` and `>>>>>>> theirs`.
     pub text: String,
-    /// How many such places there are.
+    /// Number of conflicts.
     pub conflicts: u32,
 }
 
@@ -285,37 +285,37 @@ impl Merged {
     pub const END: &'static str = ">>>>>>> theirs";
 }
 
-/// One key on every member (the guide's check of replication), each asked by itself.
+/// A replication check: one key read separately from every member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct EveryMember {
-    /// What each says.
+    /// The result from each member.
     pub members: Vec<MemberReading>,
-    /// Whether all that answered say the same; none when fewer than two did.
+    /// Whether all responding members agree; null if fewer than two responded.
     pub agree: Option<bool>,
-    /// The verdict in words.
+    /// Summary of the result.
     pub words: String,
-    /// When they were asked.
+    /// Time of the check.
     pub at: Timestamp,
 }
 
-/// What one member says of a key.
+/// A key as read from one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberReading {
     /// The member.
     pub member: MemberId,
-    /// Its name.
+    /// Member name.
     pub name: String,
-    /// Its own revision.
+    /// The member's current revision.
     pub revision: Wide,
-    /// The revision that changed the key last; none when it has no such key.
+    /// The revision of the key's last modification; null if the member does not have the key.
     pub mod_revision: Option<Wide>,
-    /// Bytes of the value.
+    /// Value size in bytes.
     pub size: Option<Wide>,
-    /// SHA-256 of the value, the first 16 digits. Of a masked one it is salted anew for each answer, so that it tells whether
-    /// members agree and nothing of the value.
+    /// The first 16 digits of the value's SHA-256. For a masked value, each response uses a new salt, so the hash shows
+    /// only whether members agree.
     pub digest: String,
-    /// Why it does not answer; empty if it does.
+    /// Why the member did not respond; empty on success.
     pub problem: String,
 }

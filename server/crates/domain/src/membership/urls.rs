@@ -11,7 +11,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// Parameters of the kind `update_member_urls`: a URL that is left out stays as it is.
+/// Parameters of `update_member_urls`. An omitted URL is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -20,13 +20,13 @@ pub struct UpdateUrlsParams {
     pub cluster: ClusterId,
     /// The member.
     pub member: MemberId,
-    /// Where the other members reach it: `http://10.0.0.11:2380`.
+    /// New peer URL, such as `http://10.0.0.11:2380`.
     #[serde(default)]
     pub peer_url: String,
-    /// Where clients reach it: `http://10.0.0.11:2379`.
+    /// New client URL, such as `http://10.0.0.11:2379`.
     #[serde(default)]
     pub client_url: String,
-    /// Names what is kept on hosts; generated if empty.
+    /// Unique name for the files that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
 }

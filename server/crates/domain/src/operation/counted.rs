@@ -4,15 +4,15 @@ use crate::wide::Wide;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Shown as `deleted: 12 000 of 100 000`.
+/// The progress of a step, shown as `deleted: 12 000 of 100 000`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Counted {
-    /// What is done with each.
+    /// Label of the action, such as `deleted`.
     pub doing: String,
-    /// How many are through.
+    /// Number of items processed.
     pub done: Wide,
-    /// How many there are; never less.
+    /// Total number of items; never less than `done`.
     pub of: Wide,
 }
 

@@ -45,20 +45,20 @@ pub enum Change {
     MoveLeader(MemberId),
 }
 
-/// What the rules say to a change.
+/// The effect of a membership change on quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QuorumVerdict {
-    /// Votes now.
+    /// Current voter counts.
     pub now: Tolerance,
-    /// Votes after it (for a restart: while the member is down).
+    /// Voter counts after the change; for a restart, while the member is down.
     pub after: Tolerance,
-    /// Why it is refused; none when it is allowed.
+    /// Why the change is refused; null if it is allowed.
     pub refused: Option<String>,
 }
 
 impl QuorumVerdict {
-    /// Both sides in words: "3 of 3 alive, can lose 1; after this step 3 of 4 needed, can lose 1".
+    /// Both sides in words: "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1".
     pub fn words(&self) -> String {
         self.words_of("after this step")
     }

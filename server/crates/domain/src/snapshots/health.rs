@@ -6,26 +6,26 @@ use super::{Drill, Schedule, Snapshot, SnapshotState};
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// How the newest good snapshots of a cluster stand; shown on every page of it.
+/// The backup status of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BackupHealth {
-    /// When the newest good one was begun.
+    /// Start time of the latest successful snapshot.
     pub last_good: Option<Timestamp>,
-    /// There should be a newer one by a schedule, for which this moment is when it was due.
+    /// The due time of an overdue scheduled snapshot; null if none is overdue.
     pub overdue_since: Option<Timestamp>,
-    /// Why the newest try failed; empty if it did not.
+    /// Error of the latest attempt; empty unless it failed.
     pub problem: String,
-    /// When the newest drill ended well.
+    /// End time of the latest successful restore drill.
     pub last_drill: Option<Timestamp>,
-    /// Why the newest drill failed; empty if it did not.
+    /// Error of the latest restore drill; empty unless it failed.
     pub drill_problem: String,
-    /// A drill should have been made since this moment.
+    /// The due time of an overdue restore drill; null if none is overdue.
     #[serde(default)]
     pub drill_overdue_since: Option<Timestamp>,
-    /// Whether any schedule is on.
+    /// Whether any schedule is enabled.
     pub scheduled: bool,
-    /// Drills are wanted and none begins: the console cannot decrypt the snapshots.
+    /// Restore drills are scheduled but cannot run, because the console cannot decrypt the snapshots.
     #[serde(default)]
     pub drills_off: bool,
 }

@@ -9,64 +9,64 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How far an opened snapshot is.
+/// The phase of an opened snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OpeningPhase {
-    /// Programs and bytes are brought to the console's machine.
+    /// The etcd binaries and the snapshot are being transferred to the console's machine.
     Fetching,
-    /// An etcd is being restored from them.
+    /// The snapshot is being restored into a temporary etcd.
     Restoring,
-    /// Its keys can be read.
+    /// The keys can be read.
     Open,
-    /// It could not be opened; see `problem`.
+    /// The snapshot could not be opened; see `problem`.
     Failed,
 }
 
-/// A snapshot that is open, or on its way there.
+/// A snapshot that is open for browsing or being opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OpenedSnapshot {
-    /// What its keys are read by, wherever keys of a cluster are read: `/clusters/{id}/keys…`.
+    /// The ID to use as a cluster ID when reading the snapshot's keys: `/clusters/{id}/keys…`.
     pub id: ClusterId,
     /// The snapshot.
     pub snapshot: SnapshotId,
     /// The snapshot's name.
     pub name: String,
-    /// The cluster that it is of, even when that is not under management any more.
+    /// The source cluster, even if it was removed from the console.
     pub cluster: Option<ClusterId>,
-    /// The name that cluster had.
+    /// Name of the source cluster.
     pub cluster_name: String,
-    /// How far it is.
+    /// Phase.
     pub phase: OpeningPhase,
-    /// Bytes of it that are on the console's machine.
+    /// Bytes transferred to the console's machine.
     pub bytes: Wide,
-    /// Bytes in all.
+    /// Total size in bytes.
     pub expected: Wide,
-    /// The revision that it shows; none until it is open.
+    /// The snapshot's revision; null until it is open.
     pub revision: Option<Wide>,
-    /// Why it could not be opened; empty otherwise.
+    /// Why the snapshot could not be opened; otherwise empty.
     pub problem: String,
-    /// When somebody began to open it.
+    /// When opening started.
     pub at: Timestamp,
-    /// Who that was.
+    /// Who opened the snapshot.
     pub actor: String,
-    /// When it is closed unless somebody looks at it before.
+    /// When the snapshot is closed unless it is accessed again.
     pub until: Timestamp,
 }
 
-/// Which keys of an opened snapshot become a kept file of a cluster, to be imported there.
+/// A request to save keys from an opened snapshot as a key file, for import into a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TakeKeys {
-    /// The cluster that they are for.
+    /// Destination cluster.
     pub cluster: ClusterId,
-    /// Keys that start so.
+    /// Key prefix.
     #[serde(default)]
     pub prefix: Key,
-    /// Only the key that is called so, and none that starts so.
+    /// Treat `prefix` as an exact key name.
     #[serde(default)]
     pub exact: bool,
 }

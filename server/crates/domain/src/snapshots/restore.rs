@@ -7,21 +7,21 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Revisions are raised by so much after a restore, so that no watcher or cache takes an old revision for a new one, and what was
-/// before is marked as compacted, so that watchers read anew (`etcdutl snapshot restore --bump-revision --mark-compacted`, from 3.5.10).
+/// The revision bump of a restore. It raises the revision so that watchers and caches never see a reused revision, and
+/// marks earlier revisions as compacted so that watchers resynchronize (`etcdutl snapshot restore --bump-revision
+/// --mark-compacted`, etcd 3.5.10 or later).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "by", deny_unknown_fields)]
 pub enum Bump {
-    /// As many as the cluster can have written since, reckoned from what the console saw of its revision, with slack; the plan
-    /// fills in the number.
+    /// Calculated from the revisions that the console observed, with a safety margin. The plan fills in the number.
     Reckoned,
-    /// Exactly so many.
+    /// A fixed number of revisions.
     Revisions {
-        /// How many.
+        /// Number of revisions to add.
         number: Wide,
     },
-    /// Not at all: for clusters that nobody watches.
+    /// No revision bump. For clusters without watchers.
     Not,
 }
 
@@ -54,87 +54,87 @@ impl Bump {
 pub struct RestoreInPlaceParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// What all its members get.
+    /// The snapshot to restore on all members.
     pub snapshot: SnapshotId,
-    /// How revisions go on.
+    /// Revision bump.
     #[serde(default = "reckoned")]
     pub bump: Bump,
-    /// `initial-cluster-token` from then on, and the name of what is set aside; generated if empty.
+    /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-/// Parameters of `return_from_restore`: what a restore in place set aside comes back.
+/// Parameters of `return_from_restore`, which reverts an in-place restore to the data that it moved aside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReturnParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The token that the restore gave it; the one it has if empty.
+    /// The token of the restore to revert; defaults to the cluster's current token if empty.
     #[serde(default)]
     pub restored: String,
-    /// Names what is set aside now; generated if empty.
+    /// Unique name for the data that this operation moves aside; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-/// Parameters of `restore_new`: an install whose members begin with a snapshot.
+/// Parameters of `restore_new`, which installs a new cluster from a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestoreNewParams {
-    /// What all members get.
+    /// The snapshot to restore on all members.
     pub snapshot: SnapshotId,
-    /// How revisions go on; a cluster of its own needs no bump unless clients move over to it.
+    /// Revision bump. A new cluster needs one only if existing clients will switch to it.
     #[serde(default = "not")]
     pub bump: Bump,
-    /// The cluster.
+    /// The cluster to install.
     pub install: InstallParams,
 }
 
-/// What a lost cluster begins again from.
+/// The recovery source of a quorum recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "from", deny_unknown_fields)]
 pub enum RescueWay {
-    /// The data of the survivor that knows most, with its log: a copy of it is opened by a throw-away etcd.
+    /// The database and WAL of the most up-to-date surviving member. A temporary etcd opens a copy of them.
     Survivor {
-        /// The survivor's host.
+        /// The surviving member's host.
         host: HostId,
     },
-    /// The database file of a survivor, without its log.
+    /// The database file of a surviving member, without its WAL.
     Database {
-        /// The survivor's host.
+        /// The surviving member's host.
         host: HostId,
     },
-    /// A good snapshot.
+    /// A valid snapshot.
     Snapshot {
-        /// Which.
+        /// The snapshot.
         snapshot: SnapshotId,
     },
 }
 
-/// Parameters of `rescue_cluster`.
+/// Parameters of `rescue_cluster` (quorum recovery).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RescueParams {
-    /// The cluster without quorum.
+    /// The cluster that lost quorum.
     pub cluster: ClusterId,
-    /// What it begins again from; the one that loses least if none.
+    /// Recovery source; null selects the source with the least data loss.
     #[serde(default)]
     pub way: Option<RescueWay>,
-    /// Hosts that are not reached, which a person says are off or cut off from the others.
+    /// Unreachable hosts that the user declares powered off or isolated from the others.
     #[serde(default)]
     pub unfenced: Vec<HostId>,
-    /// Hosts that are up without the disk that their data lies on, which a person goes on without.
+    /// Reachable hosts to exclude because their data disk is missing.
     #[serde(default)]
     pub left_out: Vec<HostId>,
-    /// How revisions go on.
+    /// Revision bump.
     #[serde(default = "reckoned")]
     pub bump: Bump,
-    /// As with a restore in place.
+    /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,
 }

@@ -4,22 +4,22 @@
 use crate::{ids::SnapshotId, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// How many are kept: by number, and of each period the newest, as far back as so many periods that have one.
+/// A retention policy. Each periodic rule keeps the newest snapshot of each of the last N periods that have a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Retention {
-    /// The newest so many.
+    /// Number of most recent snapshots to keep.
     pub last: u32,
-    /// One an hour.
+    /// Number of hourly snapshots to keep.
     pub hourly: u32,
-    /// One a day.
+    /// Number of daily snapshots to keep.
     pub daily: u32,
-    /// One a week, from Monday.
+    /// Number of weekly snapshots to keep. Weeks start on Monday.
     pub weekly: u32,
-    /// One a month.
+    /// Number of monthly snapshots to keep.
     pub monthly: u32,
-    /// None that is older than so many days, whatever the other rules want; no bound if none.
+    /// Maximum age in days, which overrides the other rules; null for no limit.
     pub max_age_days: Option<u32>,
 }
 

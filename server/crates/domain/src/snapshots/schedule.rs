@@ -7,61 +7,63 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A schedule, as it is given.
+/// Settings of a snapshot schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewSchedule {
-    /// Where its snapshots go.
+    /// Destination backup storage.
     pub vault: VaultId,
-    /// Minute, hour, day of month, month, day of week: `0 */6 * * *`.
+    /// Cron expression (minute, hour, day of month, month, day of week), such as `0 */6 * * *`.
     pub cron: String,
-    /// In which the line is read: `Europe/Berlin`, `UTC`.
+    /// Time zone of the cron expression, such as `Europe/Berlin` or `UTC`.
     pub time_zone: String,
-    /// It begins up to so many seconds later, so that not all clusters begin in one moment.
+    /// Maximum start delay in seconds, so that clusters do not all start at the same time.
     #[serde(default)]
     pub jitter_seconds: u32,
-    /// Which of its snapshots are kept.
+    /// Retention policy.
     pub retention: Retention,
-    /// When the newest snapshot is restored into a throw-away etcd, as a cron line; never if empty.
+    /// Cron expression for restore drills, which restore the latest snapshot into a temporary etcd; empty disables
+    /// them.
     #[serde(default)]
     pub drill_cron: String,
-    /// The registered host that it is restored on; the console's own machine without one.
+    /// The registered host for restore drills; null for the console's machine.
     #[serde(default)]
     pub drill_host: Option<HostId>,
-    /// Whether it is on.
+    /// Whether the schedule is enabled.
     pub enabled: bool,
 }
 
-/// A schedule.
+/// A snapshot schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Schedule {
-    /// Its id.
+    /// ID.
     pub id: ScheduleId,
     /// The cluster.
     pub cluster: ClusterId,
-    /// What was given.
+    /// Schedule settings.
     pub given: NewSchedule,
-    /// When it was made.
+    /// Creation time.
     pub at: Timestamp,
-    /// When it begins next, without jitter; none while it is off.
+    /// Time of the next run, without jitter; null if disabled.
     pub next_at: Option<Timestamp>,
-    /// When it last began.
+    /// Start time of the last run.
     pub last_at: Option<Timestamp>,
-    /// When its next drill begins; none without drills.
+    /// Time of the next restore drill; null if drills are disabled.
     pub next_drill_at: Option<Timestamp>,
-    /// None of its drills begins: its vault encrypts, and the console keeps no identity that decrypts what is there.
+    /// Restore drills cannot run, because the backup storage is encrypted and the console has no identity to decrypt
+    /// it.
     #[serde(default)]
     pub drills_off: bool,
 }
 
-/// A moment at which a cron line comes true.
+/// An upcoming run of a cron expression.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NextRun {
-    /// When.
+    /// Time of the run.
     pub at: Timestamp,
-    /// The same by the clocks of the time zone: `Mon 30 Nov 2026 06:00 CET`.
+    /// The same time in the schedule's time zone, such as `Mon 30 Nov 2026 06:00 CET`.
     pub local: String,
 }

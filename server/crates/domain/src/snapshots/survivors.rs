@@ -13,77 +13,78 @@ mod ways;
 
 pub use ways::ways_out;
 
-/// How a member is while its cluster has no quorum.
+/// The state of a member in a cluster without quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Presence {
-    /// Its etcd runs, and waits for others.
+    /// etcd is running and waiting for peers.
     Runs,
-    /// Its host is up, its etcd is not: it can be started.
+    /// The host is reachable, and etcd is stopped but can be started.
     Stopped,
-    /// Its etcd was started and ended by itself.
+    /// etcd was started and exited.
     Fails,
-    /// Its host is up and has no such unit.
+    /// The host is reachable but has no etcd unit.
     Absent,
-    /// Its host is not reached.
+    /// The host is unreachable.
     Silent,
-    /// The console does not know its host.
+    /// The member's host is unknown.
     Unknown,
-    /// Its host is up, and an operation that has not ended keeps its etcd from starting.
+    /// The host is reachable, but an unfinished operation prevents etcd from starting.
     Held,
 }
 
-/// A place in a raft log.
+/// A position in a Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LogPosition {
-    /// Term. Compared first: a later leader's shorter log is the newer one.
+    /// Raft term. Terms are compared first: a shorter log with a higher term is more recent.
     pub term: Wide,
-    /// Index.
+    /// Raft index.
     pub index: Wide,
 }
 
-/// How a log ends.
+/// The state of the end of a WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LogEnd {
-    /// After a whole record.
+    /// The WAL ends with a complete record.
     Whole,
-    /// In the middle of a record that was never confirmed, as after a power cut; etcd mends that itself.
+    /// The WAL ends with a partial, uncommitted record, for example after a power failure. etcd repairs this
+    /// automatically.
     Cut,
-    /// At something that is not what was written: etcd refuses it.
+    /// The WAL is corrupt, and etcd rejects it.
     Damaged,
 }
 
-/// What a data directory knows.
+/// The state of a surviving member's data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Remains {
-    /// The last entry of its log, or the snapshot that the log begins with.
+    /// The last WAL entry, or the Raft snapshot that the WAL starts with.
     pub last: Option<LogPosition>,
-    /// The index up to which it knows the log to be confirmed by a majority.
+    /// Commit index.
     pub commit: Option<Wide>,
-    /// How the log ends.
+    /// State of the end of the WAL.
     pub log_end: LogEnd,
-    /// What is wrong with the log, in words; empty if nothing is.
+    /// The WAL error; empty if there is none.
     pub log_problem: String,
-    /// The index up to which its database has the log; none where the database was not read.
+    /// Applied (consistent) index of the database; null if the database was not read.
     pub consistent_index: Option<Wide>,
-    /// The newest revision in its database.
+    /// The latest revision in the database.
     pub revision: Option<Wide>,
-    /// etcd's number of the cluster in hex, as its log names it; empty where it names none. Each restore begins a cluster with another one.
+    /// etcd's cluster ID in hex from the WAL; empty if absent. Each restore creates a new cluster ID.
     #[serde(default)]
     pub etcd_cluster: String,
-    /// Why the database was not read, in words; empty if it was.
+    /// Why the database could not be read; empty on success.
     pub db_problem: String,
-    /// The etcd alarms that its database records.
+    /// The etcd alarms recorded in the database.
     #[serde(default)]
     pub alarms: Vec<String>,
-    /// Bytes of the database's file.
+    /// Database file size in bytes.
     pub db_bytes: Wide,
-    /// Bytes of everything: database, snapshots and log.
+    /// Total size in bytes of the database, Raft snapshots and WAL.
     pub bytes: Wide,
 }
 
@@ -115,23 +116,24 @@ impl Remains {
 pub struct Survivor {
     /// The member's name.
     pub member: String,
-    /// Its host, where the console knows it.
+    /// The member's host, if known.
     pub host: Option<HostId>,
-    /// That host's name; the member's where it is not known.
+    /// Host name, or the member's name if the host is unknown.
     pub host_name: String,
-    /// How it is.
+    /// Member state.
     pub presence: Presence,
-    /// What its data directory knows. None where there is no data, or where `problem` says why it could not be read.
+    /// State of the data directory; null if there is no data or it could not be read (see `problem`).
     pub remains: Option<Remains>,
-    /// Why the host was not reached or its data could not be read, in words; empty if it was looked at.
+    /// Why the host was unreachable or its data could not be read; empty on success.
     pub problem: String,
-    /// Where data of it lies that an operation set aside; empty unless there is none in its place.
+    /// Path of data that an operation moved aside; set only if the data directory has no data.
     #[serde(default)]
     pub aside: String,
-    /// What should be mounted at or above its data directory and is not: its data lies on that disk. Empty if all is mounted.
+    /// A required mount point at or above the data directory that is not mounted; empty if there is none.
     #[serde(default)]
     pub unmounted: String,
-    /// The console cannot stop its etcd: a rescue goes on without it only once a person says that it is off or cut off.
+    /// The console cannot stop this member's etcd. Recovery can exclude the member only after a user declares its host
+    /// powered off or isolated.
     #[serde(default)]
     pub unfenced: bool,
 }
@@ -174,17 +176,17 @@ impl Survivor {
     }
 }
 
-/// A way out, and what it costs.
+/// A recovery option and its data loss.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WayOut {
-    /// The way.
+    /// Recovery source.
     pub way: RescueWay,
     /// Name of the member or snapshot.
     pub from: String,
-    /// What is lost, in words.
+    /// Description of the data loss.
     pub loses: String,
-    /// Why it is not open, in words; empty if it is.
+    /// Why the option is unavailable; empty if it is available.
     pub refused: String,
 }
 
@@ -210,20 +212,20 @@ impl MembershipDifference {
     }
 }
 
-/// A cluster without quorum, looked at.
+/// The surviving data and recovery options of a cluster without quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Survivors {
     /// The cluster.
     pub cluster: ClusterId,
-    /// All its members, the one that knows most first.
+    /// All members, most up-to-date first.
     pub members: Vec<Survivor>,
-    /// A majority can come back without a rescue: what to do for it, in words.
+    /// How to restart a majority without a quorum recovery; null if that is not possible or the cluster has quorum.
     pub comes_back: Option<String>,
-    /// How the real membership differs from `members`.
+    /// How the actual membership differs from `members`.
     #[serde(default)]
     pub membership: MembershipDifference,
-    /// Ways out, the one that loses least first.
+    /// Recovery options, least data loss first.
     pub ways: Vec<WayOut>,
 }
 

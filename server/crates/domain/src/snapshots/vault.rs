@@ -3,27 +3,27 @@
 use crate::{ids::VaultId, problem::FieldError, time::Timestamp, wide::Wide};
 use serde::{Deserialize, Serialize};
 
-/// A place for snapshots.
+/// The location of backup storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "kind", deny_unknown_fields)]
 pub enum VaultPlace {
-    /// A directory of the console's machine, of which only the console's user may read anything.
+    /// A directory on the console's machine, readable only by the console's user.
     Local {
         /// Absolute path.
         directory: String,
     },
-    /// A bucket of an S3-compatible store.
+    /// An S3-compatible bucket.
     S3 {
-        /// `https://…`; AWS' own for the region if empty.
+        /// Endpoint URL (`https://…`); empty for the AWS endpoint of the region.
         #[serde(default)]
         endpoint: String,
-        /// Region; `us-east-1` where the store knows none.
+        /// Region. Use `us-east-1` if the service has no regions.
         #[serde(default)]
         region: String,
         /// Bucket.
         bucket: String,
-        /// What all objects' names start with.
+        /// Object key prefix.
         #[serde(default)]
         prefix: String,
         /// Access key ID. Leave it empty with the AWS credential chain.
@@ -100,43 +100,43 @@ fn store(endpoint: &str) -> String {
     if aws { String::new() } else { host.to_owned() }
 }
 
-/// A vault.
+/// Backup storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Vault {
-    /// Its id.
+    /// ID.
     pub id: VaultId,
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// Where it is.
+    /// Location.
     pub place: VaultPlace,
-    /// All snapshots in it may take so many bytes; no bound if none.
+    /// Size limit in bytes for all snapshots; null for no limit.
     pub budget: Option<Wide>,
-    /// What they take now.
+    /// Bytes in use.
     pub used: Wide,
-    /// How many there are.
+    /// Number of snapshots.
     pub snapshots: u32,
-    /// The age recipient that new snapshots are encrypted for; plain if none.
+    /// The age recipient that new snapshots are encrypted for; null for no encryption.
     pub recipient: Option<String>,
-    /// Whether the identity that decrypts them is kept, sealed; without it, snapshots can be taken and downloaded, but not opened,
-    /// drilled or restored by the console.
+    /// Whether the age identity is stored (encrypted). Without it, the console can take and download encrypted
+    /// snapshots, but cannot open or restore them or run restore drills.
     pub has_identity: bool,
-    /// When it was made.
+    /// Creation time.
     pub at: Timestamp,
-    /// Why it could not be used last; empty if it could.
+    /// The last access error; empty if the last access succeeded.
     pub problem: String,
 }
 
-/// What a vault is made of, or changed to. Secrets come apart from it and are sealed at once.
+/// Settings for creating or updating backup storage. Secrets are sent separately and encrypted immediately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewVault {
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// Where it is.
+    /// Location.
     pub place: VaultPlace,
-    /// In bytes.
+    /// Size limit in bytes; null for no limit.
     #[serde(default)]
     pub budget: Option<Wide>,
     /// An age recipient, `age1…`.
