@@ -50,7 +50,7 @@ use serde::{Deserialize, Serialize};
 const COLUMNS: [Column; 5] = [
     Column::text("Cluster"),
     Column::text("State"),
-    Column::text("Last good"),
+    Column::text("Last good snapshot"),
     Column::text("Last drill"),
     Column::text("Schedule"),
 ];
@@ -117,7 +117,7 @@ fn content(page: Page) -> AnyView {
 fn states() -> Vec<(String, String)> {
     let all = [SnapshotState::Good, SnapshotState::Taking, SnapshotState::Failed];
     let words = |state| match state {
-        SnapshotState::Taking => "being taken",
+        SnapshotState::Taking => "in progress",
         SnapshotState::Good => "good",
         SnapshotState::Failed => "failed",
     };
@@ -140,14 +140,14 @@ fn standings() -> AnyView {
     let none = memo(move || rows.with(Vec::is_empty));
     let table = move || {
         if none.get() {
-            empty_state("No clusters yet", "Install or adopt one; its backups are looked after here.", ().into_any())
+            empty_state("No clusters yet", "Install or adopt a cluster to manage its backups here.", ().into_any())
         } else {
-            view! { <DataTable caption="Clusters and their backups" columns=&COLUMNS rows=rows/> }.into_any()
+            view! { <DataTable caption="Backup status by cluster" columns=&COLUMNS rows=rows/> }.into_any()
         }
     };
     view! {
-        <section class="panel" aria-label="How clusters stand">
-            <h2>"How clusters stand"</h2>
+        <section class="panel" aria-label="Backup status">
+            <h2>"Backup status"</h2>
             {move || table()}
         </section>
     }
@@ -186,7 +186,7 @@ mod tests {
         let health = BackupHealth { problem: "the disk is full".into(), ..BackupHealth::default() };
         let row = row(&sample::view("demo", 3, 3), &health, Timestamp(0));
         assert_eq!(row.cells.len(), COLUMNS.len());
-        assert_eq!(row.cells[1].search_text(), "The newest snapshot failed: the disk is full");
+        assert_eq!(row.cells[1].search_text(), "The latest snapshot failed: the disk is full");
         assert_eq!(row.cells[4], Cell::Text("none".into()));
     }
 }

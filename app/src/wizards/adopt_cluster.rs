@@ -131,7 +131,7 @@ impl Form {
 
 fn view(form: Form, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> AnyView {
     let t = form.task;
-    let mut choices = vec![super::option("", "None: begin at the endpoint")];
+    let mut choices = vec![super::option("", "None: use the endpoint")];
     choices.extend(hosts.iter().map(|host| super::option(host.id.as_str(), &host.name)));
     let reach = super::reach_options();
     let secrets = ["ca", "certificate", "key", "user", "password"];
@@ -146,23 +146,25 @@ fn view(form: Form, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> 
                 form.submit(plan);
             }
         >
-            <p class="muted">"Takes a cluster under management that somebody else installed. Nothing is changed: the plan shows what could be learned of it, and what the console will leave alone."</p>
+            <p class="muted">"Register an existing cluster with the console. Nothing is changed on the cluster. The plan shows \
+             what was discovered and what the console cannot manage."</p>
             <section class="panel" aria-label="Cluster">
                 <h2>"Cluster"</h2>
-                <Field label="Cluster name" name="name" value=form.name error=t.field("name") hint="What it is called in this console."/>
+                <Field label="Cluster name" name="name" value=form.name error=t.field("name") hint="The name shown in this console."/>
                 <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=t.field("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
-                <Select label="Or a host that runs a member" name="host" value=form.host options=choices error=t.field("host") hint="The endpoint is then read from its etcd."/>
-                <Select label="Console reaches etcd" name="reach" value=form.reach options=reach hint="SSH: every member's host has to be registered, and the client port need not be open to the console."/>
+                <Select label="Or a member's host" name="host" value=form.host options=choices error=t.field("host") hint="The endpoint is read from the etcd on this host."/>
+                <Select label="Connection mode" name="reach" value=form.reach options=reach hint="With SSH, every member's host must be registered, and the client port can stay closed to the \
+                 console."/>
             </section>
             <details class="panel" open=move || folded.get()>
-                <summary><h2>"Certificates and login"</h2><span class="muted">"for clusters that want them; kept sealed, never shown again"</span></summary>
+                <summary><h2>"Certificates and credentials"</h2><span class="muted">"optional; stored encrypted and never shown again"</span></summary>
                 <div class="form">
-                <TextArea label="CA certificate" name="ca" value=form.ca error=t.field("ca") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM, of whoever signed the members' certificates. Needed for https."/>
-                <TextArea label="Client certificate" name="certificate" value=form.certificate error=t.field("certificate") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM; for members that ask clients for one."/>
-                <TextArea label="Private key" name="key" value=form.key error=t.field("key") rows=4 placeholder="-----BEGIN PRIVATE KEY-----" hint="PEM, of the client certificate."/>
+                <TextArea label="CA certificate" name="ca" value=form.ca error=t.field("ca") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. The CA that signed the members' certificates. Required for HTTPS."/>
+                <TextArea label="Client certificate" name="certificate" value=form.certificate error=t.field("certificate") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. Required if the members verify client certificates."/>
+                <TextArea label="Private key" name="key" value=form.key error=t.field("key") rows=4 placeholder="-----BEGIN PRIVATE KEY-----" hint="PEM. The key of the client certificate."/>
                 <div class="form-grid">
-                    <Field label="User" name="user" value=form.user error=t.field("user") hint="Of etcd; changes need one with the role root."/>
-                    <Field label="Password" name="password" kind="password" autocomplete="off" value=form.password error=t.field("password") hint="Logged in with only where etcd asks for it."/>
+                    <Field label="User" name="user" value=form.user error=t.field("user") hint="An etcd user. Changes require the root role."/>
+                    <Field label="Password" name="password" kind="password" autocomplete="off" value=form.password error=t.field("password") hint="Used only if etcd authentication is enabled."/>
                 </div>
                 </div>
             </details>

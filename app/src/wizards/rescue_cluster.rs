@@ -47,7 +47,7 @@ const REST_TIMES: u32 = 3;
 pub(crate) fn RescueCluster() -> AnyView {
     let wanted = asked("snapshot").parse::<SnapshotId>().ok();
     view! {
-        {page_head("Rescue a cluster", ().into_any())}
+        {page_head("Recover cluster", ().into_any())}
         {load(cluster_of_path(), move |view| Rescue::new(&view, wanted.clone()).view())}
     }
     .boxed()
@@ -172,15 +172,15 @@ impl Rescue {
         let there = memo(move || self.found.with(Option::is_some));
         let body = move || {
             if there.get() {
-                return stages(self.plan, "Rescue", move || self.form(again));
+                return stages(self.plan, "Recover", move || self.form(again));
             }
             if self.looking.problem.with(Option::is_some) {
-                return view! { <Button label="Look again" look=Look::Primary busy=self.looking.busy on_press=again/> }
+                return view! { <Button label="Refresh" look=Look::Primary busy=self.looking.busy on_press=again/> }
                     .into_any();
             }
             view! {
-                <p class="muted" role="status" aria-busy="true">"Looking at the members and reading what their hosts have left of it…"</p>
-                <progress aria-label="Looking"></progress>
+                <p class="muted" role="status" aria-busy="true">"Checking the members and reading their data directories…"</p>
+                <progress aria-label="Checking members"></progress>
             }
             .into_any()
         };
@@ -206,22 +206,23 @@ impl Rescue {
         let read = move || self.read_at.get().map(time::ago);
         view! {
             <form class="form wizard" on:submit=submit>
-                <section class="panel" aria-label="What is left">
+                {ways::panel(self)}
+                <section class="panel" aria-label="Surviving data">
                     <div class="panel-head">
-                        <h2>"What is left"</h2>
-                        <Button label="Look again" busy=looking on_press=again/>
+                        <h2>"Surviving data"</h2>
+                        <Button label="Refresh" busy=looking on_press=again/>
                     </div>
-                    <p class="muted">"Read from each data directory "{move || read()}", and again by itself while this page is open. The one that knows most comes first: by the last entry of its log, then by what its database has of it. Nothing was changed."</p>
-                    <DataTable caption="Survivors" columns=&left::COLUMNS rows=self.of(left::rows)/>
+                    <p class="muted">"Read from each data directory "{move || read()}" and refreshed automatically. Members are sorted by last WAL entry, then by applied \
+                     index, most recent first. Nothing was changed."</p>
+                    <DataTable caption="Surviving members" columns=&left::COLUMNS rows=self.of(left::rows)/>
                     {move || others.get().into_iter().map(other_voter).collect_view()}
                 </section>
-                {ways::panel(self)}
                 {away::panel(self)}
                 {away::without_disk(self)}
                 {self.bump.view(self.task)}
                 <details class="panel">
-                    <summary><h2>"Advanced"</h2><span class="muted">"the new cluster token"</span></summary>
-                    <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Empty: one is made up. Another one than before keeps out a member that comes back."/>
+                    <summary><h2>"Advanced"</h2><span class="muted">"new cluster token"</span></summary>
+                    <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A new token prevents old members from rejoining."/>
                 </details>
                 {form_end(self.task)}
             </form>
@@ -234,7 +235,7 @@ impl Rescue {
         let mut wrong = Vec::new();
         let way = found.ways.iter().find(|out| way_value(&out.way) == *self.way.read_untracked());
         if way.is_none() {
-            wrong.push(FieldError { field: "way".into(), message: "Choose what the cluster begins again from".into() });
+            wrong.push(FieldError { field: "way".into(), message: "Select a recovery source".into() });
         }
         let unfenced = away::said(&found.members, &self.unfenced.read_untracked());
         let unfenced = unfenced.map_err(|error| wrong.push(error)).ok();
@@ -257,10 +258,11 @@ impl Rescue {
                     <div class="note tone-info">
                         {Icon::Info.view()}
                         <div>
-                            <p class="note-title">"A majority can come back: nothing would be lost"</p>
+                            <p class="note-title">"Quorum can be restored without data loss"</p>
                             <p>{words}"."</p>
-                            <p>"A rescue would give up what the members that are gone had confirmed, so it is refused while a majority can come back."</p>
-                            {link_button(Look::Plain, page, "To the cluster")}
+                            <p>"Quorum recovery would discard writes committed by the missing members, so it is \
+                             not allowed while a majority can be restarted."</p>
+                            {link_button(Look::Plain, page, "View cluster")}
                         </div>
                     </div>
                 }
@@ -270,8 +272,10 @@ impl Rescue {
                 <div class="note tone-bad">
                     {Icon::Bad.view()}
                     <div>
-                        <p class="note-title">"No majority comes back from what is reached"</p>
-                        <p>"If one of the lost hosts can be repaired with its disk, that is the better way: then nothing is lost, and this page says so as soon as it is back. A rescue makes a new cluster of what is left."</p>
+                        <p class="note-title">"The reachable members cannot form a quorum"</p>
+                        <p>"If you can repair a failed host with its disk intact, do that instead: no data is \
+                         lost, and this page updates when the host is back. Quorum recovery creates a new \
+                         cluster from the surviving data."</p>
                     </div>
                 </div>
             }

@@ -76,8 +76,8 @@ struct Form {
 /// What a snapshot of another cluster means here; none for its own.
 fn stranger(snapshot: &Snapshot, cluster: &ClusterId, name: &str) -> Option<String> {
     (snapshot.cluster.as_ref() != Some(cluster)).then(|| {
-        let of = if snapshot.cluster_name.is_empty() { "a cluster that nobody knows" } else { &snapshot.cluster_name };
-        format!("This snapshot is of {of}: all that {name} holds now is replaced by that.")
+        let of = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
+        format!("This snapshot is from {of}. It replaces all data in {name}.")
     })
 }
 
@@ -99,9 +99,10 @@ impl Form {
             event.prevent_default();
             ask(self.task, self.request(), self.plan);
         };
-        let heading = format!("What {} begins again with", view.name);
+        let heading = format!("Snapshot to restore to {}", view.name);
         let outage = format!(
-            "{}, and {} serves nobody until you open it to clients. Until then one press brings back what is there now.",
+            "{}, and {} is unavailable until you open it to clients. Until then, you can roll back to the \
+             current data.",
             all_stop(view.members.len()),
             view.name
         );
@@ -111,9 +112,10 @@ impl Form {
                 <div class="note tone-risk">
                     {Icon::Risk.view()}
                     <div>
-                        <p class="note-title">"This is an outage"</p>
+                        <p class="note-title">"This restore causes an outage"</p>
                         <p>{outage}</p>
-                        <p>"Stop the clients before (Kubernetes: the API servers; Patroni: patronictl pause), and restart them afterwards: leases and locks are as old as the snapshot."</p>
+                        <p>"Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and \
+                         restart them afterwards. Leases and locks revert to their state in the snapshot."</p>
                     </div>
                 </div>
                 <section class="panel" aria-label="Snapshot">
@@ -123,8 +125,8 @@ impl Form {
                 </section>
                 {self.bump.view(self.task)}
                 <details class="panel">
-                    <summary><h2>"Advanced"</h2><span class="muted">"the new cluster token"</span></summary>
-                    <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Empty: one is made up. A restored cluster needs another one than before, so that a member that was forgotten cannot join it."/>
+                    <summary><h2>"Advanced"</h2><span class="muted">"new cluster token"</span></summary>
+                    <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A restored cluster needs a new token so that old members cannot rejoin."/>
                 </details>
                 {form_end(self.task)}
             </form>
@@ -164,10 +166,10 @@ mod tests {
         let snapshot = sample::snapshot();
         assert_eq!(stranger(&snapshot, &ClusterId::from_random([1; 10]), "demo"), None);
         let words = stranger(&snapshot, &ClusterId::from_random([2; 10]), "prod").expect("another");
-        assert!(words.contains("is of demo") && words.contains("all that prod holds"), "{words}");
+        assert!(words.contains("is from demo") && words.contains("all data in prod"), "{words}");
         let unknown = Snapshot { cluster: None, cluster_name: String::new(), ..snapshot };
         assert!(
-            stranger(&unknown, &ClusterId::from_random([1; 10]), "demo").expect("unknown").contains("nobody knows")
+            stranger(&unknown, &ClusterId::from_random([1; 10]), "demo").expect("unknown").contains("an unknown cluster")
         );
     }
 }

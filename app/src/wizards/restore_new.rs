@@ -44,7 +44,7 @@ pub(crate) fn RestoreNew() -> AnyView {
 
 fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
     if let Some(why) = snapshot.unusable() {
-        let title = format!("Nothing can be restored from {}", snapshot.name);
+        let title = format!("Cannot restore {}", snapshot.name);
         return problem_view(&Problem::new(ProblemKind::Conflict, title).with_detail(why));
     }
     let (form, bump) = (install_cluster::Form::new(hosts), BumpFields::new("not"));
@@ -105,11 +105,12 @@ fn first(snapshot: &Snapshot, bump: BumpFields, form: install_cluster::Form) -> 
     let version = snapshot.version.map(|version| format!(" · etcd {version}"));
     let twin = (!snapshot.cluster_name.is_empty()).then(|| {
         let name = &snapshot.cluster_name;
-        format!("{name} itself is not touched, and goes on if it runs. The new cluster is one of its own: nothing flows between the two, and clients go to it only once you send them there.")
+        format!("{name} is not affected. The new cluster is independent: no data is replicated between the two, and \
+         clients use it only after you reconfigure them.")
     });
     view! {
         <section class="panel" aria-label="Snapshot">
-            <h2>"What it begins with"</h2>
+            <h2>"Snapshot"</h2>
             <p><bdi class="snapshot-name">{snapshot.name.clone()}</bdi></p>
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
             <p>{loss(snapshot, None)}</p>

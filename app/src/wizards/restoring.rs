@@ -56,18 +56,22 @@ impl BumpFields {
         let lines = vec![
             line(
                 "reckoned",
-                "Raise them by what can have been written since",
-                "The console noted how far the cluster’s revision had come, and adds slack. No watch or cache then takes an old revision for a new one; everything before counts as compacted, so what watches reads anew. The plan says the number.",
+                "Calculate automatically",
+                "Uses the highest revision that the console recorded, plus a margin, so that no revision \
+                 number is reused. Earlier revisions are marked as compacted, so watchers resynchronize. The \
+                 plan shows the amount.",
             ),
             line(
                 "revisions",
-                "Raise them by a number of your own",
-                "Where you know better how much was written: it must be more than that.",
+                "Enter an amount",
+                "The amount must exceed the number of revisions written since the snapshot.",
             ),
             line(
                 "not",
-                "Do not raise them",
-                "They go on at the snapshot’s. Whatever watches keys (Kubernetes, Patroni, caches) must be restarted, or it misses changes without a word. Right where nobody watches, and for etcd before 3.5.10, which cannot raise them.",
+                "Do not bump",
+                "Revisions continue from the snapshot’s revision. Restart all watchers (Kubernetes, Patroni, \
+                 caches), or they silently miss changes. Use this if there are no watchers, or for etcd before \
+                 3.5.10, which cannot bump revisions.",
             ),
         ];
         let typed = memo(move || self.way.with(|way| way == "revisions"));
@@ -80,9 +84,9 @@ impl BumpFields {
         };
         let said = move || if typed.get() { None } else { error.get() };
         view! {
-            <section class="panel" aria-label="Revisions">
-                <h2>"How revisions go on"</h2>
-                {radios("How revisions go on", "bump_way", self.way, lines, none)}
+            <section class="panel" aria-label="Revision bump">
+                <h2>"Revision bump"</h2>
+                {radios("Revision bump", "bump_way", self.way, lines, none)}
                 {move || field()}
                 <p class="field-error" aria-live="polite">{move || said()}</p>
             </section>
@@ -96,7 +100,7 @@ fn bump(way: &str, number: &str) -> Result<Bump, FieldError> {
     match way {
         "revisions" => {
             let digits: String = number.chars().filter(|c| !c.is_whitespace()).collect();
-            let number = digits.parse().map_err(|_| wrong("Give a whole number from 1"))?;
+            let number = digits.parse().map_err(|_| wrong("Enter a whole number of 1 or more"))?;
             let bump = Bump::Revisions { number: Wide(number) };
             bump.refused().map_or(Ok(bump), |why| Err(wrong(&why)))
         }
@@ -136,7 +140,7 @@ impl SnapshotChoice {
     /// # Errors
     /// None is chosen, at the field `snapshot`.
     pub(super) fn id(self) -> Result<SnapshotId, FieldError> {
-        let none = |_| FieldError { field: "snapshot".into(), message: "Choose a snapshot".into() };
+        let none = |_| FieldError { field: "snapshot".into(), message: "Select a snapshot".into() };
         self.chosen.get_untracked().parse().map_err(none)
     }
 
@@ -163,7 +167,7 @@ fn line(snapshot: &Snapshot) -> Radio {
     let refused = unusable.is_some();
     let note = view! {
         <p class="muted">{time::ago(snapshot.at)}" · "{known(snapshot)}</p>
-        {unusable.map(|why| view! { <p class="field-error">{format!("Not open: {why}")}</p> })}
+        {unusable.map(|why| view! { <p class="field-error">{format!("Unavailable: {why}")}</p> })}
     }
     .boxed();
     Radio { value: snapshot.id.to_string(), name, note, refused }
@@ -175,12 +179,12 @@ fn known(snapshot: &Snapshot) -> String {
     words.extend(snapshot.revision.map(|revision| format!("rev {}", format::count(revision.0))));
     words.push(match &snapshot.content {
         Some(content) => format::counted(content.keys.0, "key"),
-        None => "content not gone through yet".to_owned(),
+        None => "not verified yet".to_owned(),
     });
     words.push(format::bytes(snapshot.bytes.0));
     words.extend(snapshot.etcd().map(|version| format!("etcd {version}")));
     if snapshot.sealed_by_etcd.is_none() {
-        words.push("without etcd’s own digest".to_owned());
+        words.push("no etcd checksum".to_owned());
     }
     words.join(" · ")
 }
@@ -193,16 +197,16 @@ pub(super) fn loss(snapshot: &Snapshot, live: Option<u64>) -> String {
         (Some(taken), Some(live)) if live > taken.0 => {
             format!("Everything written {after} is lost: {}.", format::counted(live - taken.0, "revision"))
         }
-        (Some(taken), Some(live)) if live == taken.0 => "Nothing was written since: no revision is lost.".to_owned(),
-        _ => format!("Everything written {after} is lost. How much that is cannot be said from here."),
+        (Some(taken), Some(live)) if live == taken.0 => "Nothing was written after this snapshot. No revisions are lost.".to_owned(),
+        _ => format!("Everything written {after} is lost. The number of lost revisions is unknown."),
     }
 }
 
 /// Instead of a form, where no snapshot can be restored.
 pub(super) fn no_snapshot(cluster: Option<&quorate_domain::ClusterId>) -> AnyView {
     let path = cluster.map_or_else(|| routes::BACKUPS.to_owned(), routes::cluster_backups);
-    let action = link_button(Look::Primary, path, "To the backups");
-    empty_state("No snapshot to restore", "There is no good snapshot of it. Take one, or upload one.", action)
+    let action = link_button(Look::Primary, path, "View backups");
+    empty_state("No snapshot to restore", "There is no good snapshot of this cluster. Take or upload a snapshot first.", action)
 }
 
 #[cfg(test)]
@@ -240,8 +244,8 @@ mod tests {
         assert!(loss(&snapshot, Some(1500)).ends_with("is lost: 500 revisions."));
         assert!(loss(&snapshot, Some(1001)).ends_with("is lost: 1 revision."));
         assert!(loss(&snapshot, Some(1000)).starts_with("Nothing"));
-        assert!(loss(&snapshot, None).ends_with("cannot be said from here."));
-        assert!(loss(&snapshot, Some(900)).contains("cannot be said"), "another history");
+        assert!(loss(&snapshot, None).ends_with("lost revisions is unknown."));
+        assert!(loss(&snapshot, Some(900)).contains("is unknown"), "another history");
     }
 
     #[test]
@@ -249,6 +253,6 @@ mod tests {
         let snapshot = Snapshot { revision: Some(Wide(7)), ..sample::snapshot() };
         assert_eq!(known(&snapshot), "rev 7 · 3 keys · 8 KiB · etcd 3.5.16");
         let foreign = Snapshot { content: None, version: None, sealed_by_etcd: None, ..snapshot };
-        assert_eq!(known(&foreign), "rev 7 · content not gone through yet · 8 KiB · without etcd’s own digest");
+        assert_eq!(known(&foreign), "rev 7 · not verified yet · 8 KiB · no etcd checksum");
     }
 }

@@ -10,6 +10,7 @@ use crate::{
         icon::Icon,
         problem::ProblemBox,
         sure::Sure,
+        table::RowAction,
         task::Task,
         toast::Toasts,
     },
@@ -22,6 +23,8 @@ use quorate_domain::{
     Action, SnapshotId,
     snapshots::{NewDrill, Snapshot, SnapshotState, Vault},
 };
+use wasm_bindgen::JsCast;
+use web_sys::HtmlElement;
 
 /// What an offer does.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,43 +64,43 @@ fn offers(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<Offer> {
         if readable(snapshot, vault) {
             words
         } else {
-            "It is encrypted, and the console keeps no identity that decrypts it: give one to its vault first".into()
+            "The snapshot is encrypted. Add the age identity to its backup storage first".into()
         }
     };
     if snapshot.is_good() {
-        let kind = if snapshot.encrypted { "encrypted with age" } else { "with every secret of its cluster" };
+        let kind = if snapshot.encrypted { "encrypted with age" } else { "contains all secrets of the cluster" };
         let size = format::bytes(snapshot.bytes.0);
-        let words = format!("{size}, {kind}; a download that breaks off goes on where it was");
+        let words = format!("{size}, {kind}. Interrupted downloads can be resumed");
         offer("Download", words, Does::Save(routes::snapshot_file(&snapshot.id)), Action::ReadSnapshots);
-        let words = or_sealed("Browse and search its keys, read-only, and bring single ones back".into());
+        let words = or_sealed("Browse and search the snapshot (read-only), and restore individual keys".into());
         offer("Open", words, opens(Does::Go(routes::snapshot_keys(&snapshot.id))), Action::ReadSnapshots);
-        let words = or_sealed("Restores it into a throw-away etcd and compares keys and digest".into());
-        offer("Drill", words, opens(Does::Drill), Action::TakeSnapshots);
+        let words = or_sealed("Restore into a temporary etcd and verify the key count and checksum".into());
+        offer("Run restore drill", words, opens(Does::Drill), Action::TakeSnapshots);
         if let Some(cluster) = &snapshot.cluster {
-            let words = or_sealed(format!("It takes the place of all data of {}: an outage", snapshot.cluster_name));
+            let words = or_sealed(format!("Replace all data in {}. This causes an outage", snapshot.cluster_name));
             let to = Does::Go(routes::restore_in_place(cluster, &snapshot.id));
             offer("Restore…", words, opens(to), Action::RunDangerous);
         }
-        let words = or_sealed("On other hosts, with as many members as you like".into());
+        let words = or_sealed("Create a cluster of any size from this snapshot on other hosts".into());
         let to = Does::Go(routes::restore_new(&snapshot.id));
-        offer("To a new cluster…", words, opens(to), Action::RunDangerous);
+        offer("Restore to new cluster…", words, opens(to), Action::RunDangerous);
     }
     if snapshot.state == SnapshotState::Failed {
-        let words = or_sealed("Reads its file from the vault to its end; if it is whole, it is good again".into());
-        offer("Check again", words, opens(Does::Check), Action::ManageSnapshots);
+        let words = or_sealed("Read the file from backup storage again, and mark the snapshot as good if it is intact".into());
+        offer("Verify again", words, opens(Does::Check), Action::ManageSnapshots);
     }
     if snapshot.state != SnapshotState::Taking {
         if snapshot.protected {
-            let words = "Retention may drop it then, and people may delete it".into();
+            let words = "Allow retention and users to delete this snapshot".into();
             offer("Unprotect", words, Does::Protect(false), Action::ManageSnapshots);
-            let words = "It is protected; take that away first".into();
+            let words = "The snapshot is protected. Unprotect it first".into();
             offer("Delete…", words, Does::Nothing, Action::ManageSnapshots);
         } else {
             if snapshot.is_good() {
-                let words = "Retention leaves it alone then, and nobody can delete it".into();
+                let words = "Prevent retention and users from deleting this snapshot".into();
                 offer("Protect", words, Does::Protect(true), Action::ManageSnapshots);
             }
-            let words = "With everything that lies beside it in its vault, for good".into();
+            let words = "Permanently delete the snapshot, its manifest and its configuration files".into();
             offer("Delete…", words, Does::Delete, Action::ManageSnapshots);
         }
     }
@@ -108,6 +111,34 @@ fn offers(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<Offer> {
 pub(super) fn any(snapshot: &Snapshot) -> bool {
     let session = Session::get();
     offers(snapshot, None).iter().any(|offer| session.may_in(snapshot.cluster.as_ref(), offer.needs))
+}
+
+/// The actions that are shown directly in a snapshot's table row.
+pub(super) fn shortcuts(snapshot: &Snapshot, vault: Option<&Vault>, may: impl Fn(Action) -> bool) -> Vec<RowAction> {
+    let mut all = Vec::new();
+    if snapshot.is_good() && may(Action::ReadSnapshots) {
+        all.push(RowAction { id: "download", label: "Download" });
+    }
+    if snapshot.is_good() && !snapshot.refused && readable(snapshot, vault) && may(Action::RunDangerous) {
+        all.push(RowAction { id: "restore", label: "Restore…" });
+    }
+    all
+}
+
+/// The wizard for an in-place restore, or for a new cluster if the snapshot belongs to none.
+pub(super) fn restore_path(snapshot: &Snapshot) -> String {
+    match &snapshot.cluster {
+        Some(cluster) => routes::restore_in_place(cluster, &snapshot.id),
+        None => routes::restore_new(&snapshot.id),
+    }
+}
+
+/// Starts the download through a temporary link, so that a failed request does not replace the page.
+pub(super) fn download(id: &SnapshotId) {
+    let Ok(link) = document().create_element("a") else { return };
+    let _ = link.set_attribute("href", &routes::snapshot_file(id));
+    let _ = link.set_attribute("download", "");
+    link.unchecked_into::<HtmlElement>().click();
 }
 
 /// The state of the dialogs.
@@ -142,7 +173,7 @@ impl Actions {
             let id = id.clone();
             async move {
                 rpc::snapshots::cancel_snapshot(id).await?;
-                self.toasts.say("It is being cancelled; nothing of it stays");
+                self.toasts.say("Cancelling the snapshot. Partial data is deleted");
                 Ok(())
             }
         });
@@ -197,7 +228,7 @@ impl Actions {
                 view! { <a class=look.class() href=href rel="external" download=snapshot.name.clone()>{label}</a> }
                     .boxed()
             }
-            Does::Nothing => view! { <span class="offer-not">{Icon::Risk.view()}{label}</span> }.boxed(),
+            Does::Nothing => view! { <span class="offer-not">{Icon::Info.view()}{label}</span> }.boxed(),
             does => {
                 let snapshot = snapshot.clone();
                 let press = Callback::new(move |()| self.press(&does, &snapshot));
@@ -213,7 +244,7 @@ impl Actions {
                 let id = id.clone();
                 async move {
                     rpc::opened::drill(id, NewDrill { host: self.place.chosen() }).await?;
-                    self.done("The drill began; what comes of it stands with the cluster's backups");
+                    self.done("Restore drill started. The result appears on the cluster's Backups tab");
                     Ok(())
                 }
             }),
@@ -221,7 +252,7 @@ impl Actions {
                 let id = id.clone();
                 async move {
                     self.changed(rpc::snapshots::check_snapshot(id).await?);
-                    self.done("It is being read; its state says what came of it");
+                    self.done("Verification started. The snapshot's state shows the result");
                     Ok(())
                 }
             }),
@@ -231,7 +262,7 @@ impl Actions {
                     let id = id.clone();
                     async move {
                         self.changed(rpc::snapshots::protect_snapshot(id, protected).await?);
-                        self.done(if protected { "It is protected now" } else { "It is not protected any more" });
+                        self.done(if protected { "Snapshot protected" } else { "Snapshot unprotected" });
                         Ok(())
                     }
                 });
@@ -278,8 +309,9 @@ impl Actions {
         view! {
             <Sure open=open title="Delete this snapshot?" yes="Delete" task=task on_yes=delete>
                 <p><code class="backup-name">{move || name.get()}</code></p>
-                <p>"It goes with everything that lies beside it in its vault, and cannot be brought back."</p>
-                <CheckBox label="Its vault is gone for good: forget it without looking there" name="forget" value=self.forget/>
+                <p>"The snapshot, its manifest and its configuration files are deleted from backup storage. This \
+                 cannot be undone."</p>
+                <CheckBox label="The backup storage is permanently lost: remove the snapshot from the console only" name="forget" value=self.forget/>
             </Sure>
         }
         .boxed()
@@ -299,7 +331,7 @@ mod tests {
     fn a_good_one_is_offered_every_way_back_and_a_protected_one_is_not_deleted() {
         let mut snapshot = sample::snapshot();
         let ways =
-            [("Download", true), ("Open", true), ("Drill", true), ("Restore…", true), ("To a new cluster…", true)];
+            [("Download", true), ("Open", true), ("Run restore drill", true), ("Restore…", true), ("Restore to new cluster…", true)];
         assert_eq!(labels(&snapshot, None), [&ways[..], &[("Unprotect", true), ("Delete…", false)]].concat());
         snapshot.protected = false;
         assert_eq!(labels(&snapshot, None)[5..], [("Protect", true), ("Delete…", true)]);
@@ -322,13 +354,27 @@ mod tests {
     }
 
     #[test]
+    fn a_row_offers_download_and_restore_only_when_permitted_and_possible() {
+        let ids = |snapshot: &Snapshot, may: fn(Action) -> bool| {
+            shortcuts(snapshot, None, may).into_iter().map(|action| action.id).collect::<Vec<_>>()
+        };
+        let good = sample::snapshot();
+        assert_eq!(ids(&good, |_| true), ["download", "restore"]);
+        assert_eq!(ids(&good, |action| action == Action::ReadSnapshots), ["download"]);
+        assert!(ids(&good, |_| false).is_empty());
+        assert_eq!(ids(&Snapshot { encrypted: true, ..good.clone() }, |_| true), ["download"]);
+        assert_eq!(ids(&Snapshot { refused: true, ..good.clone() }, |_| true), ["download"]);
+        assert!(ids(&Snapshot { state: SnapshotState::Failed, ..good }, |_| true).is_empty());
+    }
+
+    #[test]
     fn one_that_failed_can_be_checked_again_or_go_and_one_that_is_taken_nothing() {
         let mut snapshot = sample::snapshot();
         snapshot.protected = false;
         snapshot.state = SnapshotState::Failed;
-        assert_eq!(labels(&snapshot, None), [("Check again", true), ("Delete…", true)]);
+        assert_eq!(labels(&snapshot, None), [("Verify again", true), ("Delete…", true)]);
         snapshot.encrypted = true;
-        assert_eq!(labels(&snapshot, None)[0], ("Check again", false), "nobody can read it");
+        assert_eq!(labels(&snapshot, None)[0], ("Verify again", false), "nobody can read it");
         snapshot.state = SnapshotState::Taking;
         assert_eq!(labels(&snapshot, None), []);
     }

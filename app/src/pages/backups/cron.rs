@@ -45,7 +45,7 @@ fn known(line: &str) -> Option<String> {
         (minute, "*", "*", "*") => match (minute.strip_prefix("*/"), minute.parse::<u8>()) {
             (Some(number), _) => every(number, "minute"),
             (None, Ok(0)) => Some("Every hour".into()),
-            (None, Ok(past)) => Some(format!("Every hour, {past} min past")),
+            (None, Ok(past)) => Some(format!("Every hour at minute {past}")),
             (None, Err(_)) => None,
         },
         ("0", hour, "*", "*") if hour.starts_with("*/") => every(hour.strip_prefix("*/")?, "hour"),
@@ -77,7 +77,7 @@ mod tests {
             ("* * * * *", "Every minute"),
             ("*/5 * * * *", "Every 5 minutes"),
             ("*/1 * * * *", "Every minute"),
-            ("17 * * * *", "Every hour, 17 min past"),
+            ("17 * * * *", "Every hour at minute 17"),
             (" 30  14 * * 7 ", "Every Sunday at 14:30"),
             ("0 1,13 * * *", "0 1,13 * * *"),
             ("0 0 1 1 *", "0 0 1 1 *"),

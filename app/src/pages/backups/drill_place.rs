@@ -38,11 +38,12 @@ impl Place {
             let options = self.hosts.with(|hosts| options(hosts, &self.value.read_untracked()));
             view! {
                 <Select
-                    label="Drills are made on"
+                    label="Drill host"
                     name=name
                     value=self.value
                     options=options
-                    hint="A host needs two and a half times the database free on its disk; a member that lives there comes first"
+                    hint="The host needs 2.5 times the database size in free disk space. A member on that host \
+                     takes priority"
                     error=error
                 />
             }
@@ -53,14 +54,14 @@ impl Place {
 
 /// What can be chosen, with what is chosen already.
 fn options(hosts: &[HostSummary], chosen: &str) -> Vec<(String, String)> {
-    let mut all = vec![(String::new(), "The console's machine".to_owned())];
+    let mut all = vec![(String::new(), "Console machine".to_owned())];
     let offered = |host: &&HostSummary| matches!(host.trust, Trust::Trusted { .. }) || host.id.as_str() == chosen;
     all.extend(hosts.iter().filter(offered).map(|host| {
-        let busy = if host.operation.is_some() { " (an operation works on it)" } else { "" };
+        let busy = if host.operation.is_some() { " (operation in progress)" } else { "" };
         (host.id.to_string(), format!("{}{busy}", host.name))
     }));
     if all.iter().all(|(id, _)| id != chosen) {
-        all.push((chosen.to_owned(), "The host that was chosen".to_owned()));
+        all.push((chosen.to_owned(), "Previously selected host".to_owned()));
     }
     all
 }
@@ -78,8 +79,8 @@ mod tests {
         three.operation = Some(OperationId::from_random([1; 10]));
         let hosts = [one, two.clone(), three];
         let words = |chosen: &str| options(&hosts, chosen).into_iter().map(|(_, words)| words).collect::<Vec<_>>();
-        assert_eq!(words(""), ["The console's machine", "lab1", "lab3 (an operation works on it)"]);
+        assert_eq!(words(""), ["Console machine", "lab1", "lab3 (operation in progress)"]);
         assert_eq!(words(two.id.as_str())[2], "lab2");
-        assert_eq!(words("h-other").last().map(String::as_str), Some("The host that was chosen"));
+        assert_eq!(words("h-other").last().map(String::as_str), Some("Previously selected host"));
     }
 }

@@ -17,12 +17,12 @@ use leptos::prelude::*;
 use quorate_domain::{Action, ids::DrillId, snapshots::Drill};
 
 const COLUMNS: [Column; 7] = [
-    Column::text("Began"),
+    Column::text("Started"),
     Column::text("Snapshot"),
-    Column::text("Where"),
+    Column::text("Host"),
     Column::text("Result"),
-    Column::number("Time to recover"),
-    Column::text("By"),
+    Column::number("Recovery time"),
+    Column::text("Started by"),
     Column::actions(),
 ];
 
@@ -39,19 +39,19 @@ fn result_cell(drill: &Drill) -> Cell {
         return badge(Tone::Bad, format!("Failed: {}", drill.problem));
     }
     let keys = drill.content.as_ref().map_or(0, |content| content.keys.0);
-    badge(Tone::Ok, format!("Came back right, {}", format::counted(keys, "key")))
+    badge(Tone::Ok, format!("Passed, {}", format::counted(keys, "key")))
 }
 
 /// Where it is made, and whether something of it is still there.
 fn place_cell(drill: &Drill) -> Cell {
     if drill.host_name.is_empty() {
-        return Cell::Muted("the console's machine".into());
+        return Cell::Muted("console machine".into());
     }
     let text = drill.host_name.clone();
     let Some(host) = &drill.host else { return Cell::Text(text) };
     let href = routes::host(host);
     if drill.left && drill.ended_at.is_some() {
-        return Cell::LinkNote { href, text, note: "what it left there goes once the host answers".into() };
+        return Cell::LinkNote { href, text, note: "temporary files are removed when the host is reachable".into() };
     }
     Cell::Link { href, text }
 }
@@ -86,7 +86,7 @@ pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
             let id = id.clone();
             async move {
                 rpc::opened::cancel_drill(id).await?;
-                toasts.say("The drill is being cancelled; nothing of it stays");
+                toasts.say("Cancelling the restore drill. Temporary files are removed");
                 Ok(())
             }
         });
@@ -123,12 +123,12 @@ mod tests {
         drill.content = Some(Content { keys: Wide(12), digest: String::new() });
         assert_eq!(row(&drill, true).cells.len(), COLUMNS.len());
         assert_eq!(row(&drill, true).cells[4].search_text(), "1.5 s");
-        assert_eq!(result_cell(&drill).search_text(), "Came back right, 12 keys");
-        drill.problem = "It came back with 1 key".into();
-        assert_eq!(result_cell(&drill).search_text(), "Failed: It came back with 1 key");
+        assert_eq!(result_cell(&drill).search_text(), "Passed, 12 keys");
+        drill.problem = "The restored database has 1 key".into();
+        assert_eq!(result_cell(&drill).search_text(), "Failed: The restored database has 1 key");
         (drill.problem, drill.cancelled) = ("Cancelled by anna".into(), true);
         assert_eq!(result_cell(&drill), Cell::Badge { tone: Tone::Quiet, text: "Cancelled by anna".into() });
-        assert_eq!(place_cell(&drill).search_text(), "the console's machine");
+        assert_eq!(place_cell(&drill).search_text(), "console machine");
         (drill.host, drill.host_name, drill.left) = (Some(HostId::from_random([3; 10])), "lab3".into(), true);
         assert!(matches!(place_cell(&drill), Cell::LinkNote { text, .. } if text == "lab3"));
         drill.host = None;

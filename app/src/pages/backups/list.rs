@@ -14,6 +14,7 @@ use crate::{
     data::{Boxed, memo},
     format,
     live::Live,
+    navigate::Navigator,
     routes, rpc,
     session::Session,
 };
@@ -45,7 +46,7 @@ const OF_ALL: [Column; 10] = [
     Column::number("Keys"),
     Column::number("Size"),
     Column::text("Origin"),
-    Column::text("Vault"),
+    Column::text("Storage"),
     Column::actions(),
 ];
 
@@ -56,40 +57,40 @@ pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
         SnapshotState::Taking => {
             let (value, max) = (snapshot.bytes.0, snapshot.expected.0);
             let share = value.min(max).saturating_mul(100).checked_div(max);
-            let what = if snapshot.origin == Origin::Upload { "being uploaded" } else { "being taken" };
+            let what = if snapshot.origin == Origin::Upload { "uploading" } else { "in progress" };
             let text = share.map_or_else(|| what.into(), |percent| format!("{what}, {percent} %"));
             Cell::Meter { value, max: max.max(1), text }
         }
         SnapshotState::Failed => badge(Tone::Bad, format!("Failed: {}", snapshot.problem)),
-        SnapshotState::Good if snapshot.refused => badge(Tone::Bad, format!("No way back: {}", snapshot.problem)),
+        SnapshotState::Good if snapshot.refused => badge(Tone::Bad, format!("Not restorable: {}", snapshot.problem)),
         SnapshotState::Good if !snapshot.problem.is_empty() => badge(Tone::Risk, format!("Good: {}", snapshot.problem)),
         SnapshotState::Good if snapshot.content.is_some() => {
-            badge(Tone::Ok, "Proven: gone through, all digests right".into())
+            badge(Tone::Ok, "Verified".into())
         }
         SnapshotState::Good if snapshot.locked => {
-            badge(Tone::Quiet, "Good, and encrypted: nobody here can go through it".into())
+            badge(Tone::Quiet, "Encrypted, cannot be verified".into())
         }
         SnapshotState::Good if snapshot.sealed_by_etcd == Some(true) => {
-            badge(Tone::Ok, "Good: digests right, not gone through yet".into())
+            badge(Tone::Ok, "Checksums valid, not verified yet".into())
         }
-        SnapshotState::Good => badge(Tone::Quiet, "Good, without etcd's own digest; not gone through yet".into()),
+        SnapshotState::Good => badge(Tone::Quiet, "No etcd checksum, not verified yet".into()),
     }
 }
 
 /// Why there is a snapshot, and by whom.
 pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
     match &snapshot.origin {
-        Origin::Asked => Cell::Text(format!("asked for by {}", snapshot.actor)),
+        Origin::Asked => Cell::Text(format!("manual, by {}", snapshot.actor)),
         Origin::Schedule { .. } => Cell::Text("schedule".into()),
         Origin::Operation { operation } => {
-            Cell::Link { href: routes::operation(operation), text: "an operation".into() }
+            Cell::Link { href: routes::operation(operation), text: "operation".into() }
         }
         Origin::Upload => Cell::Text(format!("uploaded by {}", snapshot.actor)),
     }
 }
 
 /// What can be pressed in a row.
-fn buttons(snapshot: &Snapshot, may_cancel: bool, any: bool) -> Cell {
+fn buttons(snapshot: &Snapshot, may_cancel: bool, any: bool, mut shortcuts: Vec<RowAction>) -> Cell {
     let taking = snapshot.state == SnapshotState::Taking;
     let button = if taking && may_cancel {
         Some(RowAction { id: "cancel", label: "Cancel" })
@@ -98,7 +99,8 @@ fn buttons(snapshot: &Snapshot, may_cancel: bool, any: bool) -> Cell {
     } else {
         None
     };
-    button.map_or(Cell::Empty, |button| Cell::Actions(vec![button]))
+    shortcuts.extend(button);
+    if shortcuts.is_empty() { Cell::Empty } else { Cell::Actions(shortcuts) }
 }
 
 fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
@@ -259,18 +261,31 @@ impl List {
     /// The table; with `everywhere`, of all clusters.
     pub(super) fn view(self, vaults: RwSignal<Vec<Vault>>, everywhere: bool) -> AnyView {
         let actions = Actions::new(self.all, vaults);
-        let session = Session::get();
+        let (session, navigator) = (Session::get(), Navigator::get());
         let rows = memo(move || {
             let of = |snapshot: &Snapshot| {
-                let may_cancel = session.may_in(snapshot.cluster.as_ref(), Action::TakeSnapshots);
-                let buttons = buttons(snapshot, may_cancel, actions::any(snapshot));
+                let may = |action: Action| session.may_in(snapshot.cluster.as_ref(), action);
+                let may_cancel = may(Action::TakeSnapshots);
+                let shortcuts = vaults
+                    .with(|all| actions::shortcuts(snapshot, all.iter().find(|vault| vault.id == snapshot.vault), may));
+                let buttons = buttons(snapshot, may_cancel, actions::any(snapshot), shortcuts);
                 vaults.with(|vaults| row(snapshot, everywhere.then_some(vaults.as_slice()), buttons))
             };
             self.all.with(|all| all.iter().map(of).collect::<Vec<_>>())
         });
         let on_action = Callback::new(move |(key, action): (String, &'static str)| {
             let Ok(id) = key.parse::<SnapshotId>() else { return };
-            if action == "cancel" { actions.cancel(id) } else { actions.chosen.set(Some(id)) }
+            match action {
+                "cancel" => actions.cancel(id),
+                "download" => actions::download(&id),
+                "restore" => {
+                    let path = self.all.with_untracked(|all| all.iter().find(|s| s.id == id).map(actions::restore_path));
+                    if let Some(path) = path {
+                        navigator.go(path);
+                    }
+                }
+                _ => actions.chosen.set(Some(id)),
+            }
         });
         let older =
             Callback::new(move |()| self.ask(self.all.with_untracked(|all| all.last().map(SnapshotCursor::after))));
@@ -292,7 +307,7 @@ impl List {
         let more = move || {
             self.more
                 .get()
-                .then(|| view! { <Button label="Older" look=Look::Bare busy=self.task.busy on_press=older/> })
+                .then(|| view! { <Button label="Load older" look=Look::Bare busy=self.task.busy on_press=older/> })
         };
         view! {
             <ProblemBox problem=self.task.problem/>
@@ -310,9 +325,9 @@ fn is_full(page: &[Snapshot]) -> bool {
 
 fn nothing(filtered: bool) -> AnyView {
     if filtered {
-        empty_state("No such snapshots", "None of that cluster and state. Choose others above.", ().into_any())
+        empty_state("No matching snapshots", "Change the cluster or state filter.", ().into_any())
     } else {
-        empty_state("No snapshots yet", "Take one, let a schedule take them, or upload a database.", ().into_any())
+        empty_state("No snapshots yet", "Take a snapshot, add a schedule or upload a snapshot.", ().into_any())
     }
 }
 
@@ -367,26 +382,26 @@ mod tests {
     fn what_a_snapshot_is_worth_is_said_in_words() {
         let mut snapshot = sample::snapshot();
         let words = |snapshot: &Snapshot| state_cell(snapshot).search_text();
-        assert!(words(&snapshot).starts_with("Proven"));
+        assert!(words(&snapshot).starts_with("Verified"));
         snapshot.content = None;
-        assert_eq!(words(&snapshot), "Good: digests right, not gone through yet");
+        assert_eq!(words(&snapshot), "Checksums valid, not verified yet");
         snapshot.sealed_by_etcd = None;
-        assert!(words(&snapshot).contains("without etcd's own digest"));
+        assert!(words(&snapshot).contains("No etcd checksum"));
         snapshot.problem = "no identity".into();
         assert_eq!(words(&snapshot), "Good: no identity");
         snapshot.refused = true;
-        assert_eq!(words(&snapshot), "No way back: no identity");
+        assert_eq!(words(&snapshot), "Not restorable: no identity");
         snapshot.state = SnapshotState::Taking;
         (snapshot.bytes, snapshot.expected) = (Wide(25), Wide(100));
-        assert_eq!(words(&snapshot), "being taken, 25 %");
+        assert_eq!(words(&snapshot), "in progress, 25 %");
         snapshot.expected = Wide(0);
-        assert_eq!(words(&snapshot), "being taken");
+        assert_eq!(words(&snapshot), "in progress");
     }
 
     #[test]
     fn one_on_its_way_can_be_cancelled_also_while_it_is_uploaded() {
         let mut snapshot = sample::snapshot();
-        let button = |snapshot: &Snapshot, may| match buttons(snapshot, may, true) {
+        let button = |snapshot: &Snapshot, may| match buttons(snapshot, may, true, Vec::new()) {
             Cell::Actions(all) => all[0].id,
             _ => "none",
         };
@@ -395,6 +410,6 @@ mod tests {
         assert_eq!((button(&snapshot, true), button(&snapshot, false)), ("cancel", "none"));
         snapshot.origin = Origin::Upload;
         assert_eq!(button(&snapshot, true), "cancel");
-        assert_eq!(state_cell(&snapshot).search_text(), "being uploaded, 100 %");
+        assert_eq!(state_cell(&snapshot).search_text(), "uploading, 100 %");
     }
 }

@@ -126,7 +126,7 @@ fn far(snapshot: &Snapshot) -> String {
     let (now, all) = (snapshot.bytes.0, snapshot.expected.0);
     let from = if snapshot.member.is_empty() { String::new() } else { format!(" from {}", snapshot.member) };
     if all == 0 {
-        return format!("{} came{from}", format::bytes(now));
+        return format!("{} received{from}", format::bytes(now));
     }
     format!("{} of {}{from}", format::bytes(now), format::bytes(all))
 }
@@ -174,7 +174,7 @@ fn take(cluster: StoredValue<ClusterId>, list: List, vaults: RwSignal<Vec<Vault>
         task.run(move || async move {
             let vault = vault.with_untracked(|vault| vault.parse::<VaultId>().ok());
             let snapshot = rpc::snapshots::take_snapshot(cluster.get_value(), vault).await?;
-            toasts.say("The snapshot began");
+            toasts.say("Snapshot started");
             list.put(snapshot);
             let _ = asking.try_set(false);
             Ok(())
@@ -195,11 +195,12 @@ fn take(cluster: StoredValue<ClusterId>, list: List, vaults: RwSignal<Vec<Vault>
         <ProblemBox problem=outside/>
         <Button label=label look=Look::Primary busy=task.busy on_press=press/>
         <Dialog open=asking title="Take a snapshot">
-            <p class="muted">{Icon::Info.view()}" It comes from a follower that is caught up, or else from the leader, and holds every secret of the cluster."</p>
-            <Select label="Into the vault" name="take_vault" value=vault options=vaults.with_untracked(|all| vault_options(all))/>
+            <p class="muted">{Icon::Info.view()}" The snapshot is taken from an up-to-date follower, or otherwise from the leader. It contains all \
+             secrets of the cluster."</p>
+            <Select label="Backup storage" name="take_vault" value=vault options=vaults.with_untracked(|all| vault_options(all))/>
             <ProblemBox problem=task.problem/>
             <div class="form-actions">
-                <Button label="Take it" look=Look::Primary busy=task.busy on_press=begin/>
+                <Button label="Take snapshot" look=Look::Primary busy=task.busy on_press=begin/>
                 <Button label="Cancel" on_press=Callback::new(move |()| asking.set(false))/>
             </div>
         </Dialog>
@@ -219,6 +220,6 @@ mod tests {
         (snapshot.bytes, snapshot.expected) = (Wide(1 << 20), Wide(3 << 20));
         assert_eq!(far(&snapshot), "1 MiB of 3 MiB from lab2");
         (snapshot.expected, snapshot.member) = (Wide(0), String::new());
-        assert_eq!(far(&snapshot), "1 MiB came");
+        assert_eq!(far(&snapshot), "1 MiB received");
     }
 }

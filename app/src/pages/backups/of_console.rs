@@ -41,12 +41,12 @@ use quorate_domain::{
 use told::{row, warning, words};
 
 const COLUMNS: [Column; 6] = [
-    Column::text("Made"),
+    Column::text("Created"),
     Column::text("State"),
-    Column::text("Where"),
+    Column::text("Location"),
     Column::text("Name"),
     Column::number("Size"),
-    Column::text("By"),
+    Column::text("Created by"),
 ];
 /// How many copies are kept unless somebody says otherwise.
 const KEEP: &str = "14";
@@ -86,10 +86,10 @@ impl Known {
 pub(super) fn panel(page: CopiesPage) -> AnyView {
     let known = Known::new(page.copies);
     view! {
-        <section class="panel" aria-label="The console itself">
+        <section class="panel" aria-label="Console backups">
             <div class="panel-head">
-                <h2>"The console itself"</h2>
-                <div class="page-actions">{link_button(Look::Plain, routes::CONSOLE_COPIES, "Copies of the console")}</div>
+                <h2>"Console backups"</h2>
+                <div class="page-actions">{link_button(Look::Plain, routes::CONSOLE_COPIES, "Console backups")}</div>
             </div>
             {known.standing()}
         </section>
@@ -116,22 +116,25 @@ fn content(page: CopiesPage) -> AnyView {
     let form = manage.then(|| Form::new(vaults, known).view());
     let now = manage.then(|| copy_now(known));
     view! {
-        <section class="panel" aria-label="Copies of the console">
-            <div class="panel-head"><h2>"Copies of the console's database"</h2><div class="page-actions">{now}</div></div>
+        <section class="panel" aria-label="Console backups">
+            <div class="panel-head"><h2>"Console backups"</h2><div class="page-actions">{now}</div></div>
             {known.standing()}
             {restored(known)}
             <p class="muted">
-                "A copy holds clusters, hosts, users, operations, and secrets sealed. "<code>"master.key"</code>
-                " opens them and is in none: keep it in another place, or no copy helps."
+                "A console backup contains clusters, hosts, users, operations and encrypted secrets. It does \
+                 not contain "<code>"master.key"</code>
+                ", which decrypts the secrets. Store the master key separately: a backup cannot be restored \
+                 without it."
             </p>
             {table(known, vaults)}
         </section>
         {form}
-        <section class="panel" aria-label="Bringing one back">
-            <h2>"When this machine is gone"</h2>
-            <p>"On the new one, with the copy and the key:"</p>
+        <section class="panel" aria-label="Restore the console">
+            <h2>"Restore the console"</h2>
+            <p>"If this machine is lost, run this command on a new machine with the backup and the master key:"</p>
             <CopyBox text="quorate restore --data-dir /var/lib/quorate --from COPY.db --master-key master.key" what="Command"/>
-            <p class="muted">"Operations that were under way rest then and wait for a look. A copy by hand, beside the running console:"</p>
+            <p class="muted">"Operations that were in progress are paused after the restore. To create a backup from the \
+             command line while the console is running:"</p>
             <CopyBox text="quorate backup --data-dir /var/lib/quorate --to COPY.db" what="Command"/>
         </section>
     }
@@ -142,7 +145,7 @@ fn restored(known: Known) -> AnyView {
     let note = move || {
         known.0.with(|copies| {
             copies.restored.as_ref().map(|restored| {
-                view! { <p>"This console was brought back "{time::ago(restored.at)}" from a copy that was made "{time::ago(restored.backup_of)}"."</p> }
+                view! { <p>"This console was restored "{time::ago(restored.at)}" from a backup created "{time::ago(restored.backup_of)}"."</p> }
                     .boxed()
             })
         })
@@ -157,13 +160,13 @@ fn copy_now(known: Known) -> AnyView {
             let made = rpc::console::back_up_console(None).await?;
             known.read_again();
             if made.state == SnapshotState::Good {
-                toasts.say("The console's database was copied");
+                toasts.say("Console backup created");
             }
             Ok(())
         });
     });
     view! {
-        <Button label="Copy now" busy=task.busy on_press=press/>
+        <Button label="Back up now" busy=task.busy on_press=press/>
         <ProblemBox problem=task.problem/>
     }
     .into_any()
@@ -178,9 +181,9 @@ fn table(known: Known, vaults: StoredValue<Vec<Vault>>) -> AnyView {
     let none = memo(move || rows.with(Vec::is_empty));
     let shown = move || {
         if none.get() {
-            empty_state("No copies yet", "Make one now, and let them be made automatically.", ().into_any())
+            empty_state("No console backups yet", "Create a backup now and enable scheduled backups.", ().into_any())
         } else {
-            view! { <DataTable caption="Copies of the console's database" columns=&COLUMNS rows=rows/> }.into_any()
+            view! { <DataTable caption="Console backups" columns=&COLUMNS rows=rows/> }.into_any()
         }
     };
     view! { {move || shown()} }.into_any()
@@ -227,8 +230,8 @@ impl Form {
 
     fn given(self) -> Result<NewConsoleSchedule, Problem> {
         let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
-        let Ok(vault) = text(self.vault).parse() else { return Err(Problem::field("vault", "Choose a vault")) };
-        let Ok(keep) = text(self.keep).parse() else { return Err(Problem::field("keep", "Give a whole number")) };
+        let Ok(vault) = text(self.vault).parse() else { return Err(Problem::field("vault", "Select the backup storage")) };
+        let Ok(keep) = text(self.keep).parse() else { return Err(Problem::field("keep", "Enter a whole number")) };
         Ok(NewConsoleSchedule {
             vault,
             cron: text(self.cron),
@@ -257,15 +260,15 @@ impl Form {
         });
         view! {
             <section class="panel panel-narrow" aria-label="Schedule">
-                <h2>"Automatic copies"</h2>
+                <h2>"Schedule"</h2>
                 <form class="form" on:submit=submit>
-                    <CheckBox label="Copy the console's database automatically" name="copies_enabled" value=self.enabled/>
-                    {line("When", "copies", &cron::SNAPSHOTS, self.cron, self.task.field("cron"))}
-                    <Field label="Time zone" name="copies_time_zone" value=self.time_zone hint="By its name, as Europe/Berlin or UTC" error=self.task.field("time_zone")/>
+                    <CheckBox label="Back up the console automatically" name="copies_enabled" value=self.enabled/>
+                    {line("Frequency", "copies", &cron::SNAPSHOTS, self.cron, self.task.field("cron"))}
+                    <Field label="Time zone" name="copies_time_zone" value=self.time_zone hint="IANA name, such as Europe/Berlin or UTC" error=self.task.field("time_zone")/>
                     {next_runs(self.cron, self.time_zone)}
-                    <Select label="Vault" name="copies_vault" value=self.vault options=options error=self.task.field("vault")/>
+                    <Select label="Backup storage" name="copies_vault" value=self.vault options=options error=self.task.field("vault")/>
                     <p class="field-hint" role="status">{move || chosen.get()}</p>
-                    <Field label="Keep the newest" name="copies_keep" kind="number" value=self.keep error=self.task.field("keep") hint="Older copies in this vault are deleted; snapshots are not touched."/>
+                    <Field label="Backups to keep" name="copies_keep" kind="number" value=self.keep error=self.task.field("keep") hint="Older console backups in this storage are deleted. Snapshots are not affected."/>
                     <ProblemBox problem=self.task.general()/>
                     <div class="form-actions"><Button label="Save" look=Look::Primary submit=true busy=self.task.busy/></div>
                 </form>

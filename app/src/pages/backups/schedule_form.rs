@@ -43,7 +43,7 @@ pub(super) fn dialog(
     let open = open_while(editing);
     let title = Signal::derive(move || {
         let new = editing.with(|editing| matches!(editing, Some(Editing(None)) | None));
-        if new { "Add a schedule".to_owned() } else { "Change the schedule".to_owned() }
+        if new { "Add a schedule".to_owned() } else { "Edit schedule".to_owned() }
     });
     view! {
         <Dialog open=open title=title>
@@ -61,7 +61,7 @@ const NUMBERS: [(&str, &str); 7] = [
     ("weekly", "Weekly"),
     ("monthly", "Monthly"),
     ("max_age_days", "Max. age (days)"),
-    ("jitter_seconds", "Random delay, up to (seconds)"),
+    ("jitter_seconds", "Maximum jitter (seconds)"),
 ];
 
 /// The numbers of a schedule as text, in the order of `NUMBERS`.
@@ -79,7 +79,7 @@ fn read_numbers(typed: &[String; 7]) -> Result<(Retention, u32), Vec<FieldError>
         let text = typed[at].trim();
         let read = if text.is_empty() { Ok(0) } else { text.parse::<u32>() };
         read.unwrap_or_else(|_| {
-            wrong.push(FieldError { field: NUMBERS[at].0.into(), message: "Give a whole number".into() });
+            wrong.push(FieldError { field: NUMBERS[at].0.into(), message: "Enter a whole number".into() });
             0
         })
     };
@@ -138,7 +138,7 @@ impl Form {
     fn given(self) -> Result<NewSchedule, Problem> {
         let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
         let (retention, jitter_seconds) = read_numbers(&self.numbers.map(text)).map_err(Problem::invalid)?;
-        let Ok(vault) = text(self.vault).parse() else { return Err(Problem::field("vault", "Choose a vault")) };
+        let Ok(vault) = text(self.vault).parse() else { return Err(Problem::field("vault", "Select the backup storage")) };
         Ok(NewSchedule {
             vault,
             cron: text(self.cron),
@@ -183,27 +183,30 @@ impl Form {
         view! {
             <form class="form" on:submit=submit>
                 {line("Snapshots", "schedule", &cron::SNAPSHOTS, self.cron, self.task.field("cron"))}
-                <Field label="Time zone" name="schedule_time_zone" value=self.time_zone hint="By its name, as Europe/Berlin or UTC" error=self.task.field("time_zone")/>
+                <Field label="Time zone" name="schedule_time_zone" value=self.time_zone hint="IANA name, such as Europe/Berlin or UTC" error=self.task.field("time_zone")/>
                 {next_runs(self.cron, self.time_zone)}
                 <Field
                     label=NUMBERS[6].1
                     name="schedule_jitter_seconds"
                     kind="number"
                     value=jitter
-                    hint="So that not all clusters begin at once"
+                    hint="A random delay, so that clusters do not all start at the same time"
                     error=self.task.field("jitter_seconds")
                 />
-                <Select label="Vault" name="schedule_vault" value=self.vault options=vaults error=self.task.field("vault")/>
+                <Select label="Backup storage" name="schedule_vault" value=self.vault options=vaults error=self.task.field("vault")/>
                 <fieldset class="backup-keeps">
-                    <legend>"What is kept of its snapshots"</legend>
-                    <p class="muted">"Of each hour, day, week and month the newest, as many as said. The newest good one and protected ones always stay. What is not kept goes when this is saved."</p>
+                    <legend>"Retention"</legend>
+                    <p class="muted">"Keeps the newest snapshot of each hour, day, week and month, up to these counts. The \
+                     newest good snapshot and protected snapshots are always kept. Saving deletes this \
+                     schedule's other snapshots."</p>
                     <div class="backup-numbers">{keep.collect_view()}</div>
                 </fieldset>
                 {line("Restore drills", "drill", &cron::DRILLS, self.drill_cron, self.task.field("drill_cron"))}
-                <p class="field-hint">"A drill restores the newest snapshot into a throw-away etcd and compares keys and digest."</p>
+                <p class="field-hint">"A drill restores the newest snapshot into a temporary etcd and verifies the key count and \
+                 checksum."</p>
                 {sealed(self.vault, self.drill_cron, locked)}
                 {self.drill_place.view("schedule_drill_host", self.task.field("drill_host"))}
-                <CheckBox label="It is on" name="schedule_enabled" value=self.enabled/>
+                <CheckBox label="Enabled" name="schedule_enabled" value=self.enabled/>
                 <ProblemBox problem=self.task.general()/>
                 <div class="form-actions">
                     <Button label="Save" look=Look::Primary submit=true busy=self.task.busy/>
@@ -224,7 +227,8 @@ fn sealed(vault: RwSignal<String>, drill_cron: RwSignal<String>, locked: Vec<Str
             view! {
                 <div class="note tone-risk">
                     {Icon::Risk.view()}
-                    <p>"This vault encrypts, and the console keeps no identity that decrypts what is there: drills stay off until the vault has one."</p>
+                    <p>"This storage is encrypted and has no age identity. Restore drills do not run until you \
+                     add one."</p>
                 </div>
             }
             .boxed()
@@ -259,7 +263,7 @@ pub(super) fn next_runs(cron: RwSignal<String>, time_zone: RwSignal<String>) -> 
         told.with(|told| match told.as_deref() {
             // Nobody was asked yet.
             None => String::new(),
-            Some([]) => "No next runs: the line or the time zone is not right yet.".to_owned(),
+            Some([]) => "No upcoming runs: the cron expression or the time zone is invalid.".to_owned(),
             Some(told) => format!("Next: {}", told.join(" · ")),
         })
     });
@@ -278,7 +282,7 @@ pub(super) fn line(
     let choice = RwSignal::new(value.with_untracked(|line| if known(line) { line.trim() } else { OWN }.to_owned()));
     let mut options: Vec<(String, String)> =
         presets.iter().map(|(line, words)| ((*line).to_owned(), (*words).to_owned())).collect();
-    options.push((OWN.to_owned(), "By a cron line of your own".to_owned()));
+    options.push((OWN.to_owned(), "Custom cron expression".to_owned()));
     Effect::new(move |before: Option<String>| {
         let chosen = choice.get();
         if before.is_some_and(|before| before != chosen) && chosen != OWN {
@@ -290,7 +294,7 @@ pub(super) fn line(
     let own = move || {
         choice.with(|choice| choice == OWN).then(|| {
             let hint = "Minute, hour, day of month, month, day of week: 0 */6 * * *";
-            view! { <Field label="Cron line" name=format!("{name}_cron") value=value mono=true hint=hint error=error/> }
+            view! { <Field label="Cron expression" name=format!("{name}_cron") value=value mono=true hint=hint error=error/> }
         })
     };
     view! {

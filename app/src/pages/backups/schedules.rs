@@ -27,12 +27,12 @@ use quorate_domain::{
 };
 
 const COLUMNS: [Column; 8] = [
-    Column::text("When"),
+    Column::text("Schedule"),
     Column::text("State"),
-    Column::text("Next"),
-    Column::text("Last"),
-    Column::text("Keeps"),
-    Column::text("Vault"),
+    Column::text("Next run"),
+    Column::text("Last run"),
+    Column::text("Retention"),
+    Column::text("Storage"),
     Column::text("Drills"),
     Column::actions(),
 ];
@@ -60,14 +60,14 @@ fn row(schedule: &Schedule, vaults: &[Vault], manage: bool) -> Row {
     let drills = match (given.drill_cron.trim(), schedule.next_drill_at) {
         ("", _) => Cell::Muted("never".into()),
         _ if schedule.drills_off => {
-            Cell::Badge { tone: Tone::Risk, text: "off: its vault has no identity that decrypts snapshots".into() }
+            Cell::Badge { tone: Tone::Risk, text: "off: the storage has no age identity".into() }
         }
         (line, _) if given.drill_host.is_some() => Cell::Text(format!("{}, on a host", cron::words(line))),
         (line, _) => Cell::Text(cron::words(line)),
     };
     let button = |id, label| RowAction { id, label };
     let buttons = if manage {
-        Cell::Actions(vec![button("change", "Change…"), button("drop", "Drop…")])
+        Cell::Actions(vec![button("change", "Edit…"), button("drop", "Delete…")])
     } else {
         Cell::Empty
     };
@@ -112,7 +112,7 @@ pub(crate) fn panel(
     let none = memo(move || schedules.with(Vec::is_empty));
     let table = move || {
         if none.get() {
-            let words = "Without one, snapshots are taken by hand only, and nobody notices that there are none.";
+            let words = "Without a schedule, snapshots are only taken manually and there is no alarm for missing backups.";
             empty_state("No schedules", words, ().into_any())
         } else {
             view! { <DataTable caption="Schedules" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()
@@ -150,7 +150,7 @@ fn sure(
             async move {
                 rpc::snapshots::delete_schedule(cluster.get_value(), id.clone()).await?;
                 let _ = schedules.try_update(|all| all.retain(|known| known.id != id));
-                toasts.say("The schedule was dropped; its snapshots stay");
+                toasts.say("The schedule was deleted. Its snapshots are kept");
                 let _ = dropping.try_set(None);
                 changed.try_run(());
                 Ok(())
@@ -158,8 +158,8 @@ fn sure(
         });
     });
     view! {
-        <Sure open=open title="Drop this schedule?" yes="Drop" task=task on_yes=drop>
-            <p>"It takes no snapshots any more. Those that it took stay, and nothing drops them from then on."</p>
+        <Sure open=open title="Delete this schedule?" yes="Delete" task=task on_yes=drop>
+            <p>"Its existing snapshots are kept, and retention no longer applies to them."</p>
         </Sure>
     }
     .boxed()
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!((cells[1].as_str(), cells[6].as_str()), ("off", "Every Sunday at 04:00"));
         assert!(cells[3].starts_with("1970-01-01"));
         schedule.drills_off = true;
-        assert!(shown(&schedule)[6].starts_with("off: its vault has no identity"));
+        assert!(shown(&schedule)[6].starts_with("off: the storage has no age identity"));
     }
 
     #[test]

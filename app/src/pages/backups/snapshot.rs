@@ -127,12 +127,12 @@ fn page(snapshot: &Snapshot, vaults: Vec<Vault>, drills: Vec<Drill>) -> AnyView 
         {move || taking.get().then(|| progress(one, actions))}
         {can_be_done(one, actions)}
         <div class="columns">
-            <section class="panel" aria-label="About">
-                <h2>"About"</h2>
+            <section class="panel" aria-label="Details">
+                <h2>"Details"</h2>
                 {move || about()}
             </section>
-            <section class="panel" aria-label="Proof">
-                <h2>"How it is proven"</h2>
+            <section class="panel" aria-label="Verification">
+                <h2>"Verification"</h2>
                 {move || one.with(facts::proof)}
             </section>
         </div>
@@ -149,8 +149,8 @@ fn can_be_done(one: One, actions: Actions) -> AnyView {
         let snapshot = one.all.with(|all| all.first().cloned()).filter(actions::any)?;
         Some(
             view! {
-                <section class="panel" aria-label="What can be done with it">
-                    <h2>"What can be done with it"</h2>
+                <section class="panel" aria-label="Actions">
+                    <h2>"Actions"</h2>
                     {actions.list(&snapshot)}
                 </section>
             }
@@ -171,7 +171,7 @@ fn progress(one: One, actions: Actions) -> AnyView {
     view! {
         <div class="opening">
             <p role="status">{move || words()}</p>
-            <progress aria-label="Bytes so far" value=now max=of></progress>
+            <progress aria-label="Bytes transferred" value=now max=of></progress>
             {cancel}
         </div>
     }

@@ -12,16 +12,16 @@ pub(crate) fn alarms(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String
     let mut all = Vec::new();
     if let Some(due) = health.overdue_since {
         let last = match health.last_good {
-            Some(at) => format!("the last good one is of {}", format::ago(now.since(at))),
-            None => "there is no good one".to_owned(),
+            Some(at) => format!("last good snapshot {}", format::ago(now.since(at))),
+            None => "no good snapshot exists".to_owned(),
         };
         all.push((Tone::Bad, format!("Snapshot overdue: due {}, {last}", format::ago(now.since(due)))));
     }
     if !health.problem.is_empty() {
-        all.push((Tone::Bad, format!("The newest snapshot failed: {}", health.problem)));
+        all.push((Tone::Bad, format!("The latest snapshot failed: {}", health.problem)));
     }
     if !health.drill_problem.is_empty() {
-        all.push((Tone::Bad, format!("The newest restore drill failed: {}", health.drill_problem)));
+        all.push((Tone::Bad, format!("The latest restore drill failed: {}", health.drill_problem)));
     }
     if let Some(due) = health.drill_overdue_since {
         all.push((Tone::Risk, format!("Restore drill overdue: due {}", format::ago(now.since(due)))));
@@ -37,20 +37,21 @@ pub(crate) fn words(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)
             let tone = if health.overdue_since.is_some() { Tone::Quiet } else { Tone::Ok };
             (tone, format!("Last good snapshot {}", format::ago(now.since(at))))
         }
-        None => (Tone::Risk, "No good snapshot yet".to_owned()),
+        // With a schedule, a missed or failed first run has its own alarm.
+        None => (if health.scheduled { Tone::Info } else { Tone::Risk }, "No good snapshot yet".to_owned()),
     });
     if let Some(at) = health.last_drill {
-        all.push((Tone::Ok, format!("Last drill that came back right {}", format::ago(now.since(at)))));
+        all.push((Tone::Ok, format!("Last successful restore drill {}", format::ago(now.since(at)))));
     } else if health.last_good.is_some() && health.drill_problem.is_empty() {
-        all.push((Tone::Quiet, "Never tried out by a restore drill".to_owned()));
+        all.push((Tone::Quiet, "No restore drill yet".to_owned()));
     }
     if health.drills_off {
         let words =
-            "Restore drills are off: snapshots are encrypted, and their vault has no identity that decrypts them";
+            "Restore drills are off: snapshots are encrypted and their backup storage has no age identity";
         all.push((Tone::Risk, words.to_owned()));
     }
     if !health.scheduled {
-        all.push((Tone::Risk, "No schedule is on: snapshots are taken by hand only".to_owned()));
+        all.push((Tone::Risk, "No active schedule: snapshots are only taken manually".to_owned()));
     }
     all
 }
@@ -68,7 +69,7 @@ pub(crate) fn cell(health: Option<&BackupHealth>, now: Timestamp) -> Cell {
     if health.overdue_since.is_some() {
         badge(Tone::Bad, "overdue")
     } else if !health.problem.is_empty() {
-        badge(Tone::Bad, "newest failed")
+        badge(Tone::Bad, "latest failed")
     } else if !health.drill_problem.is_empty() {
         badge(Tone::Bad, "drill failed")
     } else if health.drill_overdue_since.is_some() {
@@ -97,7 +98,7 @@ mod tests {
         assert_eq!(cell(Some(&health), NOW), Cell::Ago(Timestamp(98 * HOUR)));
         let said = words(&health, NOW);
         assert_eq!(said[0], (Tone::Ok, "Last good snapshot 2 h ago".to_owned()));
-        assert_eq!(said[1].1, "Never tried out by a restore drill");
+        assert_eq!(said[1].1, "No restore drill yet");
         let sealed = BackupHealth { drills_off: true, ..health };
         assert_eq!(alarms(&sealed, NOW), []);
         assert!(words(&sealed, NOW).iter().any(|(_, text)| text.starts_with("Restore drills are off")));
@@ -108,11 +109,11 @@ mod tests {
         let health = BackupHealth { overdue_since: Some(Timestamp(99 * HOUR)), ..good() };
         assert_eq!(
             alarms(&health, NOW),
-            [(Tone::Bad, "Snapshot overdue: due 1 h ago, the last good one is of 2 h ago".to_owned())]
+            [(Tone::Bad, "Snapshot overdue: due 1 h ago, last good snapshot 2 h ago".to_owned())]
         );
         assert_eq!(cell(Some(&health), NOW), Cell::Badge { tone: Tone::Bad, text: "2 h ago, overdue".into() });
         let never = BackupHealth { last_good: None, ..health };
-        assert!(alarms(&never, NOW)[0].1.ends_with("there is no good one"));
+        assert!(alarms(&never, NOW)[0].1.ends_with("no good snapshot exists"));
         assert_eq!(fact(&never, NOW), "no backup yet");
     }
 
@@ -120,14 +121,14 @@ mod tests {
     fn failures_are_told_with_their_reason_and_a_cluster_by_hand_is_named_so() {
         let health = BackupHealth {
             problem: "the disk is full".into(),
-            drill_problem: "It came back with 1 key, and had 2 when it was taken".into(),
+            drill_problem: "The restored database has 1 key; expected 2".into(),
             scheduled: false,
             ..good()
         };
         let said: Vec<String> = words(&health, NOW).into_iter().map(|(_, text)| text).collect();
-        assert_eq!(said[0], "The newest snapshot failed: the disk is full");
-        assert!(said[1].starts_with("The newest restore drill failed: It came back"));
-        assert_eq!(said.last().map(String::as_str), Some("No schedule is on: snapshots are taken by hand only"));
+        assert_eq!(said[0], "The latest snapshot failed: the disk is full");
+        assert!(said[1].starts_with("The latest restore drill failed: The restored database"));
+        assert_eq!(said.last().map(String::as_str), Some("No active schedule: snapshots are only taken manually"));
         assert_eq!(cell(Some(&BackupHealth::default()), NOW), Cell::Muted("none yet".into()));
         assert_eq!(cell(None, NOW), Cell::Empty);
     }

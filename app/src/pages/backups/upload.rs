@@ -38,7 +38,7 @@ pub(crate) fn upload_dialog(
 ) -> AnyView {
     let of = StoredValue::new(of);
     view! {
-        <Dialog open=open title="Upload a database">{move || content(open, of.get_value(), vaults, kept)}</Dialog>
+        <Dialog open=open title="Upload a snapshot">{move || content(open, of.get_value(), vaults, kept)}</Dialog>
     }
     .boxed()
 }
@@ -66,7 +66,7 @@ fn content(open: RwSignal<bool>, of: Of, vaults: RwSignal<Vec<Vault>>, kept: Cal
             };
             let path = routes::upload_snapshot(&cluster.get_untracked(), &called, &vault.get_untracked());
             if let Some(snapshot) = upload.send::<Snapshot>(&path).await? {
-                toasts.say(format!("{} is whole and kept", snapshot.name));
+                toasts.say(format!("{} was uploaded and is intact", snapshot.name));
                 kept.try_run(snapshot);
                 let _ = open.try_set(false);
             }
@@ -76,16 +76,16 @@ fn content(open: RwSignal<bool>, of: Of, vaults: RwSignal<Vec<Vault>>, kept: Cal
     let known = match of {
         Of::One(_) => ().into_any(),
         Of::Any(clusters) => {
-            let mut options = vec![(String::new(), "None that is here".to_owned())];
+            let mut options = vec![(String::new(), "None of these clusters".to_owned())];
             options.extend(clusters.into_iter().map(|(id, name)| (id.to_string(), name)));
             let nameless = memo(move || cluster.with(String::is_empty));
             let named = move || {
                 nameless.get().then(|| {
-                    view! { <Field label="Name" name="upload_name" value=name hint="What it is called; the file's own name if empty"/> }
+                    view! { <Field label="Name" name="upload_name" value=name hint="Defaults to the file name"/> }
                 })
             };
             view! {
-                <Select label="It is of the cluster" name="upload_cluster" value=cluster options=options/>
+                <Select label="Cluster" name="upload_cluster" value=cluster options=options/>
                 {move || named()}
             }
             .into_any()
@@ -95,11 +95,11 @@ fn content(open: RwSignal<bool>, of: Of, vaults: RwSignal<Vec<Vault>>, kept: Cal
     let close = Callback::new(move |()| open.set(false));
     view! {
         <p class="muted">
-            "A snapshot as etcdctl saves it, or a copy of a member's "<code>"member/snap/db"</code>", optionally as .gz, .tar.gz or .zip. The console verifies it during the upload."
+            "A snapshot saved by etcdctl, or a copy of a member's "<code>"member/snap/db"</code>", optionally as .gz, .tar.gz or .zip. The console verifies it during the upload."
         </p>
         {known}
-        <Select label="Into the vault" name="upload_vault" value=vault options=vaults/>
-        {upload.view(taken, "the console checks it to its end")}
+        <Select label="Backup storage" name="upload_vault" value=vault options=vaults/>
+        {upload.view(taken, "verifying the file")}
         <p class="field-error" role="alert">{move || wrong.get()}</p>
         <ProblemBox problem=task.general()/>
         <div class="form-actions"><Button label="Close" on_press=close/></div>

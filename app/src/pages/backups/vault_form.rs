@@ -36,8 +36,8 @@ pub(super) fn dialog(editing: RwSignal<Option<Editing>>, again: Callback<()>) ->
     let open = open_while(editing);
     let title = Signal::derive(move || {
         editing.with(|editing| match editing {
-            Some(Editing(Some(vault))) => format!("Change {}", vault.name),
-            _ => "Add a vault".to_owned(),
+            Some(Editing(Some(vault))) => format!("Edit {}", vault.name),
+            _ => "Add backup storage".to_owned(),
         })
     });
     view! {
@@ -121,7 +121,7 @@ fn budget(typed: &str) -> Result<Option<Wide>, FieldError> {
         (Ok(whole), 1, Ok(tenth)) => whole.checked_mul(GIB).and_then(|bytes| bytes.checked_add(tenth * GIB / 10)),
         _ => None,
     };
-    let message = "Give GiB, such as 50 or 1.5; leave it empty for no bound";
+    let message = "Enter a size in GiB, such as 50 or 1.5, or leave empty for no limit";
     bytes.map(|bytes| Some(Wide(bytes))).ok_or_else(|| FieldError { field: "budget".into(), message: message.into() })
 }
 
@@ -227,7 +227,7 @@ impl Form {
                 Some(id) => rpc::vaults::edit_vault(id, vault, secret, token, identity).await?,
                 None => rpc::vaults::create_vault(vault, secret, token, identity).await?,
             };
-            self.toasts.say(format!("{} works and is kept", saved.name));
+            self.toasts.say(format!("{} was tested and saved", saved.name));
             let _ = editing.try_set(None);
             again.try_run(());
             Ok(())
@@ -241,26 +241,27 @@ impl Form {
         };
         let s3 = memo(move || self.kind.with(|kind| kind == "s3"));
         let kinds = vec![
-            ("local".to_owned(), "A folder on the console's machine".to_owned()),
-            ("s3".to_owned(), "A bucket of an S3-compatible store".to_owned()),
+            ("local".to_owned(), "Directory on the console machine".to_owned()),
+            ("s3".to_owned(), "S3-compatible bucket".to_owned()),
         ];
         view! {
             <form class="form" on:submit=submit>
                 <Field label="Name" name="vault_name" value=self.name error=self.task.field("name")/>
-                <Select label="Place" name="vault_kind" value=self.kind options=kinds/>
+                <Select label="Type" name="vault_kind" value=self.kind options=kinds/>
                 {move || if s3.get() { self.s3() } else { self.local() }}
                 <Field
-                    label="Budget in GiB"
+                    label="Size limit (GiB)"
                     name="vault_budget"
                     value=self.budget
-                    hint="All its snapshots together; empty for no bound. What would not fit is not begun."
+                    hint="Total for all snapshots. A snapshot that would exceed it is not started. Leave empty for \
+                     no limit."
                     error=self.task.field("budget")
                 />
                 {self.encryption()}
                 <ProblemBox problem=self.task.general()/>
-                <p class="muted" role="status">{move || self.task.busy.get().then_some("Writing, reading and deleting a probe there…")}</p>
+                <p class="muted" role="status">{move || self.task.busy.get().then_some("Writing, reading and deleting a test file…")}</p>
                 <div class="form-actions">
-                    <Button label="Try and save" look=Look::Primary submit=true busy=self.task.busy/>
+                    <Button label="Test and save" look=Look::Primary submit=true busy=self.task.busy/>
                     <Button label="Cancel" on_press=Callback::new(move |()| editing.set(None))/>
                 </div>
             </form>
@@ -269,7 +270,7 @@ impl Form {
     }
 
     fn local(self) -> AnyView {
-        let hint = "An absolute path. It is made if it is not there, and only the console's user can read it.";
+        let hint = "An absolute path. The directory is created if needed, and only the console's user can read it.";
         view! {
             <Field label="Directory" name="vault_directory" value=self.directory mono=true hint=hint error=self.task.field("directory")/>
         }
@@ -282,10 +283,10 @@ impl Form {
         let sources = sources.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
         let checksums_error = self.task.field("checksums");
         view! {
-            <Field label="Endpoint" name="vault_endpoint" value=self.endpoint mono=true placeholder="https://s3.example.org" hint="Empty for AWS' own of the region" error=self.task.field("endpoint")/>
-            <Field label="Region" name="vault_region" value=self.region mono=true hint="Empty where the store knows none" error=self.task.field("region")/>
+            <Field label="Endpoint" name="vault_endpoint" value=self.endpoint mono=true placeholder="https://s3.example.org" hint="Leave empty for the region's AWS endpoint" error=self.task.field("endpoint")/>
+            <Field label="Region" name="vault_region" value=self.region mono=true hint="Leave empty if the service has no regions" error=self.task.field("region")/>
             <Field label="Bucket" name="vault_bucket" value=self.bucket mono=true error=self.task.field("bucket")/>
-            <Field label="Prefix" name="vault_prefix" value=self.prefix mono=true hint="What all objects' names start with; may be empty" error=self.task.field("prefix")/>
+            <Field label="Prefix" name="vault_prefix" value=self.prefix mono=true hint="Optional prefix for all object names" error=self.task.field("prefix")/>
             <Select label="Credentials" name="vault_credentials" value=self.credentials options=sources hint="The chain uses the environment, profile or IAM role of the console's process." error=self.task.field("credentials")/>
             {move || uses_key.get().then(|| self.access_key())}
             <TextArea label="CA certificate" name="vault_ca_certificate" value=self.ca_certificate rows=3 hint="PEM. Only for an endpoint with a private CA." error=self.task.field("ca_certificate")/>
@@ -312,15 +313,16 @@ impl Form {
 
     fn encryption(self) -> AnyView {
         let hint = if self.has_identity {
-            "AGE-SECRET-KEY-…; one is kept, sealed. Leave it empty to keep it."
+            "AGE-SECRET-KEY-…. Leave empty to keep the stored identity."
         } else {
-            "AGE-SECRET-KEY-…; kept sealed. Without it, snapshots can be taken and downloaded, but not opened, drilled or restored here."
+            "AGE-SECRET-KEY-…, stored encrypted. Without it, the console can take and download snapshots, but \
+             cannot open, test or restore them."
         };
         let forget = self.has_identity.then(|| {
-            view! { <CheckBox label="Forget the identity that is kept" name="vault_forget_identity" value=self.forget_identity/> }
+            view! { <CheckBox label="Remove the stored identity" name="vault_forget_identity" value=self.forget_identity/> }
         });
         view! {
-            <Field label="age recipient" name="vault_recipient" value=self.recipient mono=true placeholder="age1…" hint="New snapshots are encrypted for it; empty for none." error=self.task.field("recipient")/>
+            <Field label="age recipient" name="vault_recipient" value=self.recipient mono=true placeholder="age1…" hint="Public key that encrypts new snapshots. Leave empty for no encryption." error=self.task.field("recipient")/>
             <Field label="age identity" name="vault_identity" kind="password" autocomplete="new-password" value=self.identity hint=hint error=self.task.field("identity")/>
             {forget}
         }

@@ -29,7 +29,7 @@ use quorate_domain::{
 
 const COLUMNS: [Column; 7] = [
     Column::text("Name"),
-    Column::text("Place"),
+    Column::text("Location"),
     Column::text("State"),
     Column::number("Snapshots"),
     Column::number("Used"),
@@ -63,23 +63,23 @@ fn used_cell(vault: &Vault) -> Cell {
 fn encryption(vault: &Vault) -> Cell {
     match (&vault.recipient, vault.has_identity) {
         (None, _) => Cell::Muted("none".into()),
-        (Some(_), true) => Cell::Text("age; the console can open them".into()),
+        (Some(_), true) => Cell::Text("age, identity stored".into()),
         (Some(_), false) => {
-            let text = "age, without the identity: drills, opening and restores are off".into();
-            Cell::Badge { tone: Tone::Risk, text }
+            let text = "age, no identity: cannot open, test or restore snapshots".into();
+            Cell::Badge { tone: Tone::Info, text }
         }
     }
 }
 
 fn row(vault: &Vault, manage: bool) -> Row {
     let state = if vault.problem.is_empty() {
-        Cell::Badge { tone: Tone::Ok, text: "usable".into() }
+        Cell::Badge { tone: Tone::Ok, text: "available".into() }
     } else {
         Cell::Badge { tone: Tone::Bad, text: vault.problem.clone() }
     };
     let button = |id, label| RowAction { id, label };
     let buttons = if manage {
-        Cell::Actions(vec![button("try", "Try"), button("change", "Change…"), button("delete", "Delete…")])
+        Cell::Actions(vec![button("try", "Test"), button("change", "Edit…"), button("delete", "Remove…")])
     } else {
         Cell::Empty
     };
@@ -129,9 +129,9 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
             async move {
                 let tried = rpc::vaults::try_vault(vault.id).await?;
                 toasts.say(if tried.problem.is_empty() {
-                    format!("{} works: a probe was written, read and deleted", tried.name)
+                    format!("{} works: a test file was written, read and deleted", tried.name)
                 } else {
-                    format!("{} cannot be used now; its row says why", tried.name)
+                    format!("{} is unavailable. See the State column for the error", tried.name)
                 });
                 again.try_run(());
                 Ok(())
@@ -149,17 +149,18 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
     });
     let add = manage.then(|| {
         let press = Callback::new(move |()| editing.set(Some(Editing(None))));
-        view! { <Button label="Add a vault" on_press=press/> }.into_any()
+        view! { <Button label="Add backup storage" on_press=press/> }.into_any()
     });
     view! {
-        <section class="panel" aria-label="Vaults">
-            <div class="panel-head"><h2>"Vaults"</h2><div class="page-actions">{add}</div></div>
+        <section class="panel" aria-label="Backup storage">
+            <div class="panel-head"><h2>"Backup storage"</h2><div class="page-actions">{add}</div></div>
             <div class="note tone-info">
                 {Icon::Info.view()}
-                <p>"A snapshot holds every key, password and certificate of its cluster. Whoever reads a vault has them all: keep it as closed as the clusters, or encrypt it."</p>
+                <p>"A snapshot contains every key, password and certificate stored in its cluster. Restrict \
+                 access to backup storage as strictly as access to the clusters, or encrypt it."</p>
             </div>
             <ProblemBox problem=task.problem/>
-            <DataTable caption="Vaults" columns=&COLUMNS rows=rows on_action=on_action/>
+            <DataTable caption="Backup storage" columns=&COLUMNS rows=rows on_action=on_action/>
         </section>
         {vault_form::dialog(editing, again)}
         {sure(deleting, again)}
@@ -170,14 +171,14 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
 fn sure(deleting: RwSignal<Option<Vault>>, again: Callback<()>) -> AnyView {
     let (open, task, toasts) = (open_while(deleting), Task::new(), Toasts::get());
     let title =
-        Signal::derive(move || deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Forget {}?", v.name))));
+        Signal::derive(move || deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Remove {} from the console?", v.name))));
     let forget = Callback::new(move |()| {
         let Some(id) = deleting.with_untracked(|v| v.as_ref().map(|v| v.id.clone())) else { return };
         task.run(move || {
             let id = id.clone();
             async move {
                 rpc::vaults::delete_vault(id).await?;
-                toasts.say("The vault was forgotten; what lies in it stays there");
+                toasts.say("The backup storage was removed from the console. Its files were not deleted");
                 let _ = deleting.try_set(None);
                 again.try_run(());
                 Ok(())
@@ -185,8 +186,9 @@ fn sure(deleting: RwSignal<Option<Vault>>, again: Callback<()>) -> AnyView {
         });
     });
     view! {
-        <Sure open=open title=title yes="Forget" task=task on_yes=forget look=Look::Danger>
-            <p>"The console forgets where it is and the secrets it keeps for it. It must hold no snapshots and serve no schedule."</p>
+        <Sure open=open title=title yes="Remove" task=task on_yes=forget look=Look::Danger>
+            <p>"The console deletes the settings and credentials of this storage. The storage must have no \
+             snapshots, and no schedule may use it."</p>
         </Sure>
     }
     .boxed()
@@ -202,8 +204,8 @@ mod tests {
         let mut vault = sample::vault();
         let shown = |vault: &Vault| row(vault, true).cells.iter().map(Cell::search_text).collect::<Vec<_>>();
         assert_eq!(shown(&vault).len(), COLUMNS.len());
-        assert_eq!(shown(&vault)[1..5], ["/srv/vault", "usable", "1", "8 KiB of 10 GiB"]);
-        assert!(shown(&vault)[5].contains("without the identity"));
+        assert_eq!(shown(&vault)[1..5], ["/srv/vault", "available", "1", "8 KiB of 10 GiB"]);
+        assert!(shown(&vault)[5].contains("no identity"));
         vault.problem = "The disk is full".into();
         (vault.recipient, vault.budget) = (None, None);
         vault.place = VaultPlace::S3 {

@@ -24,9 +24,9 @@ pub(super) fn host_choice(form: Form) -> AnyView {
     });
     let counted = memo(move || members.with(Vec::len));
     let words = move || match counted.get() {
-        0 => "Three is the usual number.".to_owned(),
+        0 => "Most clusters have three members.".to_owned(),
         n => format!(
-            "{n} chosen: {} needed for a quorum, can lose {}.",
+            "{n} selected: quorum {}, failure tolerance {}.",
             quorate_domain::quorum::quorum(n),
             Tolerance::of(n, n).can_lose()
         ),
@@ -48,8 +48,8 @@ pub(super) fn version_choice(form: Form) -> AnyView {
     let offer = form.offer;
     let offered = move || offer.versions().iter().any(|v| version.with(|typed| *typed == v.to_string()));
     let known = move |v: Version| match (offer.lacks(v), offer.proposes(v)) {
-        (true, _) => Some("not at this source"),
-        (_, true) => Some("proposed"),
+        (true, _) => Some("not available from this source"),
+        (_, true) => Some("recommended"),
         // No empty text: hydration would look for a text node that the HTML does not have.
         _ => None,
     };
@@ -97,9 +97,9 @@ pub(super) fn version_choice(form: Form) -> AnyView {
                 <label class="check-box">
                     <input node_ref=tick_ref(another, choose_another) type="radio" name="version" value="" checked=another.get_untracked()
                         on:change=move |_| { choose_another.try_run(true); }/>
-                    <span class="choice-name">"Another"</span>
+                    <span class="choice-name">"Other"</span>
                 </label>
-                <input type="text" class="choice-other" aria-label="Another version" placeholder="3.5.30" autocomplete="off"
+                <input type="text" class="choice-other" aria-label="Other version" placeholder="3.5.30" autocomplete="off"
                     prop:value=move || if offered() { String::new() } else { version.get() }
                     on:input=move |event| version.set(event_target_value(&event))/>
                 {move || typed_marks()}
@@ -113,17 +113,17 @@ pub(super) fn version_choice(form: Form) -> AnyView {
 /// Why there is no version to choose; `chosen`: hosts were.
 fn no_package(chosen: bool) -> &'static str {
     if chosen {
-        "These hosts' package managers share no etcd 3.5 or later, as of their last check. Have them look for new packages and check \
-         the hosts again, or take another source."
+        "At the last check, these hosts had no common package of etcd 3.5 or later. Update their package lists \
+         and check the hosts again, or select another source."
     } else {
-        "Choose hosts first: their package managers say what they have."
+        "Select hosts first to see the available package versions."
     }
 }
 
 fn marks(version: Version) -> AnyView {
     let marks = version.marks();
     if marks.is_empty() {
-        return badge(Tone::Ok, "nothing known against it".into());
+        return badge(Tone::Ok, "No known issues".into());
     }
     let line = |mark: quorate_domain::version::Mark| {
         let (tone, word) = match mark.severity {

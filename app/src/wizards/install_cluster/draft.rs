@@ -28,10 +28,11 @@ pub(in crate::wizards) struct Draft {
     pub(super) heartbeat: String,
     pub(super) election: String,
     pub(super) snapshot_count: String,
+    pub(super) daily_backup: bool,
 }
 
 impl Draft {
-    /// The defaults, with the newest version that is offered.
+    /// The defaults, with the newest version that is offered and a daily backup.
     pub(super) fn new() -> Self {
         let p = InstallParams::new("", Vec::new());
         Self {
@@ -50,6 +51,7 @@ impl Draft {
             heartbeat: p.heartbeat_millis.to_string(),
             election: p.election_millis.to_string(),
             snapshot_count: String::new(),
+            daily_backup: true,
         }
     }
 
@@ -67,6 +69,7 @@ impl Draft {
         }
         params.source = wizards::source(&self.source);
         params.reach = wizards::reach(&self.reach);
+        params.daily_backup = self.daily_backup;
         self.download_url.trim().clone_into(&mut params.download_url);
         self.data_dir.trim().clone_into(&mut params.data_dir);
         self.token.trim().clone_into(&mut params.token);
@@ -95,7 +98,7 @@ impl Draft {
 fn number<N: std::str::FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>, put: impl FnOnce(N)) {
     match text.trim().parse() {
         Ok(value) => put(value),
-        Err(_) => errors.push(FieldError { field: field.into(), message: "Give a whole number in range".into() }),
+        Err(_) => errors.push(FieldError { field: field.into(), message: "Enter a whole number in the allowed range".into() }),
     }
 }
 
@@ -117,7 +120,8 @@ mod tests {
         let params = draft().params().expect("valid");
         assert_eq!((params.name.as_str(), params.members.len()), ("demo", 3));
         assert_eq!(Some(&params.version), OFFERED.first());
-        let same = InstallParams { version: params.version, ..InstallParams::new("demo", params.members.clone()) };
+        let defaults = InstallParams::new("demo", params.members.clone());
+        let same = InstallParams { version: params.version, daily_backup: true, ..defaults };
         assert_eq!(params, same, "everything else is the domain's default");
     }
 
@@ -137,10 +141,12 @@ mod tests {
         let mut draft = draft();
         (draft.source, draft.reach, draft.quota_mib) = ("push".into(), "ssh".into(), "512".into());
         draft.snapshot_count = "5000".into();
+        draft.daily_backup = false;
         let request = draft.request().expect("valid");
         assert_eq!(request.kind, "install_cluster");
         let back: InstallParams = serde_json::from_value(request.params).expect("params");
         assert_eq!((back.source, back.reach), (BinarySource::Push, Reach::Ssh));
         assert_eq!((back.quota.0, back.snapshot_count), (512 * MIB, Some(5000)));
+        assert!(!back.daily_backup);
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     components::{
         button::{Button, Look, link_button},
         empty::empty_state,
-        field::{Field, Select},
+        field::{CheckBox, Field, Select},
         host_choice::HostChoice,
         problem::ProblemBox,
         task::Task,
@@ -39,6 +39,7 @@ pub(in crate::wizards) struct Form {
     heartbeat: RwSignal<String>,
     election: RwSignal<String>,
     snapshot_count: RwSignal<String>,
+    daily_backup: RwSignal<bool>,
     pub(in crate::wizards) task: Task,
 }
 
@@ -64,6 +65,7 @@ impl Form {
             heartbeat: RwSignal::new(d.heartbeat),
             election: RwSignal::new(d.election),
             snapshot_count: RwSignal::new(d.snapshot_count),
+            daily_backup: RwSignal::new(d.daily_backup),
             task,
         }
     }
@@ -86,6 +88,7 @@ impl Form {
             heartbeat: self.heartbeat.get_untracked(),
             election: self.election.get_untracked(),
             snapshot_count: self.snapshot_count.get_untracked(),
+            daily_backup: self.daily_backup.get_untracked(),
         }
     }
 }
@@ -94,7 +97,7 @@ impl Form {
 pub(in crate::wizards) fn view(form: Form, first: AnyView, submit: Callback<()>) -> AnyView {
     if form.choice.hosts.with_untracked(Vec::is_empty) {
         let add = link_button(Look::Primary, routes::ADD_HOSTS, "Add hosts");
-        return empty_state("No hosts to install on", "Register the servers first; three is the usual number.", add);
+        return empty_state("No hosts to install on", "Add hosts first. Most clusters have three members.", add);
     }
     let t = form.task;
     let folded = Signal::derive(move || {
@@ -111,7 +114,7 @@ pub(in crate::wizards) fn view(form: Form, first: AnyView, submit: Callback<()>)
             {first}
             <section class="panel" aria-label="Name">
                 <h2>"Name"</h2>
-                <Field label="Cluster name" name="name" value=form.name error=t.field("name") hint="What it is called in this console."/>
+                <Field label="Cluster name" name="name" value=form.name error=t.field("name") hint="The name shown in this console."/>
             </section>
             <section class="panel" aria-label="Hosts">
                 <h2>"Hosts"</h2>
@@ -122,16 +125,28 @@ pub(in crate::wizards) fn view(form: Form, first: AnyView, submit: Callback<()>)
                 {form.source.view(t)}
                 {version_choice(form)}
             </section>
+            {backups(form)}
             <details class="panel" open=move || folded.get()>
-                <summary><h2>"Advanced"</h2><span class="muted">"etcd's defaults, explained"</span></summary>
+                <summary><h2>"Advanced"</h2><span class="muted">"ports, data directory and tuning"</span></summary>
                 {advanced(form)}
             </details>
             <ProblemBox problem=t.general()/>
             <p class="field-error" role="status">
-                {move || t.problem.with(|p| p.as_ref().is_some_and(|p| !p.fields.is_empty())).then_some("Something above needs another look.")}
+                {move || t.problem.with(|p| p.as_ref().is_some_and(|p| !p.fields.is_empty())).then_some("Correct the errors above.")}
             </p>
             <div class="form-actions"><Button label="Review the plan" look=Look::Primary submit=true busy=t.busy/></div>
         </form>
+    }
+    .boxed()
+}
+
+fn backups(form: Form) -> AnyView {
+    view! {
+        <section class="panel" aria-label="Backups">
+            <h2>"Backups"</h2>
+            <CheckBox label="Take a snapshot every day" name="daily_backup" value=form.daily_backup/>
+            <p class="field-hint">"Runs at 02:00 UTC. You can change the schedule and its storage on the cluster's Backups tab."</p>
+        </section>
     }
     .boxed()
 }
@@ -154,16 +169,16 @@ fn advanced(form: Form) -> AnyView {
     let reach = reach_options();
     view! {
         <div class="form-grid">
-            <Field label="Data directory" name="data_dir" mono=true value=form.data_dir error=t.field("data_dir") hint="Best on a disk of its own, SSD."/>
-            <Select label="Console reaches etcd" name="reach" value=form.reach options=reach hint="SSH: the client port need not be open to the console."/>
+            <Field label="Data directory" name="data_dir" mono=true value=form.data_dir error=t.field("data_dir") hint="Use a dedicated SSD if possible."/>
+            <Select label="Connection mode" name="reach" value=form.reach options=reach hint="With SSH, the client port can stay closed to the console."/>
             <Field label="Client port" name="client_port" value=form.client_port error=t.field("client_port")/>
             <Field label="Peer port" name="peer_port" value=form.peer_port error=t.field("peer_port")/>
-            <Field label="Cluster token" name="token" mono=true value=form.token error=t.field("token") hint="Empty: one is made up. It keeps clusters apart that share hosts by mistake."/>
-            <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=t.field("quota") hint="Writes stop when the database is this big. etcd's default is 2048, at most 8192 is advised."/>
-            <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=t.field("auto_compaction_hours") hint="History kept for watchers. 0 is off: for Kubernetes, which compacts itself."/>
-            <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=t.field("heartbeat_millis") hint="About the round trip between members; 100 suits one site."/>
-            <Field label="Election timeout (ms)" name="election" value=form.election error=t.field("election_millis") hint="Ten times the heartbeat is usual."/>
-            <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=t.field("snapshot_count") hint="Empty: the version's default (100 000 in 3.5, 10 000 from 3.6)."/>
+            <Field label="Cluster token" name="token" mono=true value=form.token error=t.field("token") hint="Generated if empty. Prevents members of different clusters from joining each other."/>
+            <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=t.field("quota") hint="etcd rejects writes when the database reaches this size. Default: 2048. Recommended maximum: 8192."/>
+            <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=t.field("auto_compaction_hours") hint="History kept for watchers. Use 0 (off) for Kubernetes, which compacts etcd itself."/>
+            <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=t.field("heartbeat_millis") hint="About the round-trip time between members. Use 100 within one site."/>
+            <Field label="Election timeout (ms)" name="election" value=form.election error=t.field("election_millis") hint="Usually ten times the heartbeat interval."/>
+            <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=t.field("snapshot_count") hint="Leave empty for etcd's default (100 000 in 3.5, 10 000 from 3.6)."/>
         </div>
     }
     .boxed()

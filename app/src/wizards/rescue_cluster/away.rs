@@ -36,11 +36,11 @@ pub(super) fn said(members: &[Survivor], said: &[HostId]) -> Result<Vec<HostId>,
     let strangers = strangers(members);
     if !strangers.is_empty() {
         let names = strangers.join(", ");
-        return wrong(format!("Add the hosts of {names} first: the console cannot stop what comes back there"));
+        return wrong(format!("Add the hosts of {names} first: the console cannot fence a member on an unregistered host"));
     }
     let hosts: Vec<HostId> = away(members).filter_map(|member| member.host.clone()).collect();
     if hosts.iter().any(|host| !said.contains(host)) {
-        return wrong("Each host that is not reached must be off or cut off before this can begin".into());
+        return wrong("Confirm that each unreachable host is powered off or isolated".into());
     }
     Ok(hosts)
 }
@@ -86,26 +86,30 @@ fn content(rescue: Rescue, hosts: Memo<Vec<Away>>, strangers: Memo<Vec<String>>)
         let names = strangers.get();
         (!names.is_empty()).then(|| {
             let words = format!(
-                "The console does not know the hosts of these members: {}. Add each by the address of its peer URL, even if it is \
-                 dead: then it can be said to be off, and is fenced once it is back.",
+                "The hosts of these members are not registered: {}. Add each host with the address in its peer \
+                 URL, even if it is down. You can then confirm that it is powered off, and the console fences \
+                 it when it returns.",
                 names.join(", ")
             );
-            view! { <p>{words}</p> {link_button(Look::Plain, routes::HOSTS.to_owned(), "To the hosts")} }.boxed()
+            view! { <p>{words}</p> {link_button(Look::Plain, routes::HOSTS.to_owned(), "View hosts")} }.boxed()
         })
     };
-    let words = ("I made sure that ", " is off, or cut off from the others and from clients");
+    let words = ("I confirm that ", " is powered off, or isolated from the other members and from clients");
     let of = Ticks { said: rescue.unfenced, name: "unfenced", words };
     let ticks = move || hosts.get().into_iter().map(|host| tick(of, host)).collect_view();
     view! {
-        <section class="panel" aria-label="Hosts that are not reached">
-            <h2>"Hosts that are not reached"</h2>
+        <section class="panel" aria-label="Unreachable hosts">
+            <h2>"Unreachable hosts"</h2>
             <div class="note tone-risk">
                 {Icon::Risk.view()}
-                <p>"The old etcd on such a host could start again and serve old data to clients. Switch it off or cut it off from the others and from clients, then say so here; you confirm all of it with the name "<strong>{name}</strong>" in the review. Once the cluster is open to clients, the console disables etcd there as soon as it reaches the host; until then an alarm stands."</p>
+                <p>"etcd on an unreachable host could restart and serve stale data to clients. Power off each \
+                 host, or isolate it from the other members and from clients, and confirm it below. In the \
+                 review, you confirm again by typing "<strong>{name}</strong>". After the cluster is opened to clients, the console disables etcd on each host as soon as \
+                 it is reachable. An alarm stays active until then."</p>
             </div>
             {move || unknown()}
             <fieldset class="choice-list">
-                <legend class="sr-only">"Hosts that are off or cut off"</legend>
+                <legend class="sr-only">"Hosts that are powered off or isolated"</legend>
                 {move || ticks()}
             </fieldset>
             <p class="field-error" aria-live="polite">{move || wrong()}</p>
@@ -126,15 +130,16 @@ pub(super) fn without_disk(rescue: Rescue) -> AnyView {
 }
 
 fn disks(rescue: Rescue, hosts: Memo<Vec<Away>>) -> AnyView {
-    let words = ("The disk of ", " is gone for good: leave it out");
+    let words = ("The data disk of ", " is permanently lost: exclude this host");
     let of = Ticks { said: rescue.left_out, name: "left_out", words };
     let ticks = move || hosts.get().into_iter().map(|host| tick(of, host)).collect_view();
     view! {
-        <section class="panel" aria-label="Hosts without their disk">
-            <h2>"Hosts without their disk"</h2>
-            <p>"What is on it may be the newest that there is. Mount it, and this page reads it. Nothing is restored there before."</p>
+        <section class="panel" aria-label="Hosts with a missing data disk">
+            <h2>"Hosts with a missing data disk"</h2>
+            <p>"The missing disk may contain the most recent data. Mount it, and this page reads it \
+             automatically. Nothing is restored to the host until the disk is mounted."</p>
             <fieldset class="choice-list">
-                <legend class="sr-only">"Hosts to leave out"</legend>
+                <legend class="sr-only">"Hosts to exclude"</legend>
                 {move || ticks()}
             </fieldset>
         </section>
@@ -182,7 +187,7 @@ mod tests {
         let host = |n| HostId::from_random([n; 10]);
         let members = [survivor(1, Presence::Runs), survivor(2, Presence::Silent), survivor(3, Presence::Stopped)];
         let wrong = said(&members, &[]).expect_err("nobody said so");
-        assert!(wrong.field == "unfenced" && wrong.message.starts_with("Each host"), "{wrong:?}");
+        assert!(wrong.field == "unfenced" && wrong.message.starts_with("Confirm that each unreachable host"), "{wrong:?}");
         assert_eq!(said(&members, &[host(3), host(2)]), Ok(vec![host(2)]), "lab3 is reached again");
         let stranger = Survivor { host: None, ..survivor(4, Presence::Unknown) };
         let members = [members[0].clone(), members[1].clone(), stranger];

@@ -15,9 +15,9 @@ use quorate_domain::{
 pub(super) const COLUMNS: [Column; 7] = [
     Column::text("Member"),
     Column::text("State"),
-    Column::text("Last log entry"),
-    Column::number("Confirmed up to"),
-    Column::number("Database up to"),
+    Column::text("Last WAL entry"),
+    Column::number("Commit index"),
+    Column::number("Applied index"),
     Column::number("Revision"),
     Column::number("Size"),
 ];
@@ -56,18 +56,18 @@ fn row(member: &Survivor, waits: bool) -> Row {
 /// How a member is, and what is wrong with what it has.
 fn state(member: &Survivor, waits: bool) -> (Tone, String) {
     let (tone, words) = match member.presence {
-        Presence::Runs if waits => (Tone::Ok, "Runs, waits for others"),
-        Presence::Runs => (Tone::Ok, "Runs"),
+        Presence::Runs if waits => (Tone::Ok, "Running, no quorum"),
+        Presence::Runs => (Tone::Ok, "Running"),
         Presence::Stopped => (Tone::Risk, "Stopped: can be started"),
-        Presence::Fails => (Tone::Bad, "Ended by itself"),
-        Presence::Absent => (Tone::Bad, "Host has no etcd unit"),
-        Presence::Silent => (Tone::Bad, "Host not reached"),
-        Presence::Unknown => (Tone::Bad, "Host not known"),
-        Presence::Held => (Tone::Risk, "Held: an operation that has not ended keeps it from starting"),
+        Presence::Fails => (Tone::Bad, "Failed"),
+        Presence::Absent => (Tone::Bad, "No etcd unit"),
+        Presence::Silent => (Tone::Bad, "Host unreachable"),
+        Presence::Unknown => (Tone::Bad, "Host not registered"),
+        Presence::Held => (Tone::Risk, "Blocked by an unfinished operation"),
     };
     let remains = member.remains.as_ref();
-    let unread = member.unread().map(|why| format!("its data could not be read: {why}"));
-    let aside = (!member.aside.is_empty()).then(|| format!("its data was set aside, to {}", member.aside));
+    let unread = member.unread().map(|why| format!("cannot read data: {why}"));
+    let aside = (!member.aside.is_empty()).then(|| format!("data moved to {}", member.aside));
     let parts = [
         unread.as_deref().unwrap_or(&member.problem),
         aside.as_deref().unwrap_or_default(),
@@ -84,13 +84,13 @@ fn state(member: &Survivor, waits: bool) -> (Tone, String) {
 /// `term 5, index 300`, and how the log ends if not well.
 fn last(remains: &Remains) -> String {
     let at = remains.last.map_or_else(
-        || "nothing".to_owned(),
+        || "none".to_owned(),
         |last| format!("term {}, index {}", format::count(last.term.0), format::count(last.index.0)),
     );
     match remains.log_end {
         LogEnd::Whole => at,
-        LogEnd::Cut => format!("{at}; cut off after it"),
-        LogEnd::Damaged => format!("{at}; damaged"),
+        LogEnd::Cut => format!("{at}; truncated after this entry"),
+        LogEnd::Damaged => format!("{at}; corrupt"),
     }
 }
 
@@ -130,28 +130,28 @@ pub(super) mod tests {
     #[test]
     fn a_member_says_how_it_is_and_what_is_wrong_with_its_data() {
         let mut member = survivor(1, Presence::Runs);
-        assert_eq!(state(&member, true), (Tone::Ok, "Runs, waits for others".to_owned()));
-        assert_eq!(state(&member, false).1, "Runs", "nobody waits where a majority is there");
+        assert_eq!(state(&member, true), (Tone::Ok, "Running, no quorum".to_owned()));
+        assert_eq!(state(&member, false).1, "Running", "nobody waits where a majority is there");
         let remains = member.remains.as_mut().expect("read");
         assert_eq!(last(remains).replace('\u{202f}', " "), "term 5, index 1 300");
         (remains.log_end, remains.log_problem) = (LogEnd::Damaged, "a checksum is wrong".into());
-        assert!(last(remains).ends_with("damaged"));
-        assert_eq!(state(&member, true), (Tone::Risk, "Runs, waits for others: a checksum is wrong".to_owned()));
+        assert!(last(remains).ends_with("corrupt"));
+        assert_eq!(state(&member, true), (Tone::Risk, "Running, no quorum: a checksum is wrong".to_owned()));
     }
 
     #[test]
     fn data_that_could_not_be_read_is_told_from_none() {
         let mut member = Survivor { remains: None, ..survivor(1, Presence::Fails) };
-        assert_eq!(state(&member, true), (Tone::Bad, "Ended by itself".to_owned()));
+        assert_eq!(state(&member, true), (Tone::Bad, "Failed".to_owned()));
         member.problem = "Input/output error".into();
-        let words = "Ended by itself: its data could not be read: Input/output error";
+        let words = "Failed: cannot read data: Input/output error";
         assert_eq!(state(&member, true), (Tone::Bad, words.to_owned()));
         let aside = "/var/lib/etcd/aside-tok/member".to_owned();
         let held = Survivor { aside, remains: None, ..survivor(1, Presence::Held) };
         assert!(
             state(&held, true)
                 .1
-                .ends_with("keeps it from starting: its data was set aside, to /var/lib/etcd/aside-tok/member")
+                .ends_with("unfinished operation: data moved to /var/lib/etcd/aside-tok/member")
         );
     }
 }

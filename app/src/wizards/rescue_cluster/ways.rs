@@ -38,9 +38,9 @@ pub(super) fn way_value(way: &RescueWay) -> String {
 /// What a way is called.
 fn way_name(out: &WayOut) -> String {
     match out.way {
-        RescueWay::Survivor { .. } => format!("The data of {} with its log", out.from),
-        RescueWay::Database { .. } => format!("The database of {} without its log", out.from),
-        RescueWay::Snapshot { .. } => format!("The snapshot {}", out.from),
+        RescueWay::Survivor { .. } => format!("Database and WAL of {}", out.from),
+        RescueWay::Database { .. } => format!("Database of {} without WAL", out.from),
+        RescueWay::Snapshot { .. } => format!("Snapshot {}", out.from),
     }
 }
 
@@ -91,10 +91,11 @@ fn lines(ways: &[WayOut]) -> (Vec<Line>, Vec<Line>) {
     (shown, older)
 }
 
-/// The choice.
+/// The recommended option with its data loss, followed by the other options in a collapsed section.
 pub(super) fn panel(rescue: Rescue) -> AnyView {
     let ways = rescue.of(|found| found.ways.clone());
     let listed = memo(move || ways.with(|ways| lines(ways)));
+    let needed = rescue.of(|found| found.comes_back.is_none());
     let radio = move |line: &Line| {
         let value = line.value.clone();
         let loses = memo(move || {
@@ -102,22 +103,29 @@ pub(super) fn panel(rescue: Rescue) -> AnyView {
                 ways.iter().find(|out| way_value(&out.way) == value).map(|out| out.loses.clone()).unwrap_or_default()
             })
         });
-        let refused = (!line.refused.is_empty()).then(|| format!("Not open: {}", line.refused));
-        let name = view! { <bdi>{line.name.clone()}</bdi>{line.best.then_some(" · loses least")} }.into_any();
+        let refused = (!line.refused.is_empty()).then(|| format!("Unavailable: {}", line.refused));
+        let (best, other) = (line.best, !line.best);
+        let mark = move || (best && needed.get()).then_some(" · recommended");
+        let name = view! { <bdi>{line.name.clone()}</bdi>{move || mark()} }.into_any();
         let note = view! {
-            <p class="muted">{move || loses.get()}</p>
-            {refused.map(|words| view! { <p class="field-error">{words}</p> })}
+            <p class:muted=other>{best.then(|| view! { <strong>"Data loss: "</strong> })}{move || loses.get()}</p>
+            {refused.map(|words| view! { <p>{words}</p> })}
         }
         .into_any();
         Radio { value: line.value.clone(), name, note, refused: !line.refused.is_empty() }
     };
-    let legend = "What it begins again from";
-    let shown = move || {
+    let recommended = move || {
         let (shown, older) = listed.get();
         let none = shown.iter().chain(&older).all(|line| !line.refused.is_empty()).then(|| {
-            view! { <p>"Nothing that is left can be used, and there is no good snapshot. Bring one as a file, or take one of another cluster."</p> }
+            view! { <p>"No surviving data is usable and there is no good snapshot. Upload a snapshot, or select one from another cluster."</p> }
                 .boxed()
         });
+        let best: Vec<Radio> = shown.iter().filter(|line| line.best).map(radio).collect();
+        let best = radios("Recommended recovery option", "way", rescue.way, best, rescue.task.field("way"));
+        view! { {none}{best} }.into_any()
+    };
+    let alternatives = move || {
+        let (shown, older) = listed.get();
         let chosen = rescue.way.with_untracked(|way| older.iter().any(|line| line.value == *way));
         let older = (!older.is_empty()).then(|| {
             let many = format::plural(older.len(), "older snapshot");
@@ -125,15 +133,25 @@ pub(super) fn panel(rescue: Rescue) -> AnyView {
                 radios("Older snapshots", "way", rescue.way, older.iter().map(radio).collect(), Signal::stored(None));
             view! { <details open=chosen><summary>{many}</summary>{lines}</details> }.boxed()
         });
-        let shown = radios(legend, "way", rescue.way, shown.iter().map(radio).collect(), rescue.task.field("way"));
-        view! { {none}{shown}{older} }.into_any()
+        let shown: Vec<Radio> = shown.iter().filter(|line| !line.best).map(radio).collect();
+        let shown = radios("Alternative sources", "way", rescue.way, shown, Signal::stored(None));
+        view! { {shown}{older} }.into_any()
     };
+    // The other options are expanded if one of them is selected, or if no option can be recommended.
+    let expanded = memo(move || {
+        let way = rescue.way.get();
+        listed.with(|(shown, _)| !shown.iter().any(|line| line.best && line.value == way))
+    });
     view! {
-        <section class="panel" aria-label="Begin again from">
-            <h2>"What it begins again from"</h2>
-            <p class="muted">"Everything that is left is copied first. A survivor’s data is only ever opened as a copy, by a throw-away etcd that nobody reaches."</p>
-            {move || shown()}
-            {others(rescue)}
+        <section class="panel" aria-label="Recovery source">
+            <h2>"Recovery source"</h2>
+            {move || recommended()}
+            <details open=move || expanded.get()>
+                <summary>"Other recovery options"</summary>
+                {move || alternatives()}
+                {others(rescue)}
+            </details>
+            <p class="muted">"All surviving data is copied first. Only the copy is opened, in an isolated temporary etcd."</p>
         </section>
     }
     .boxed()
@@ -160,7 +178,7 @@ impl File {
                 Ok(())
             });
         });
-        view! { <Button label="Upload a file…" busy=self.task.busy on_press=press/> }.into_any()
+        view! { <Button label="Upload a snapshot…" busy=self.task.busy on_press=press/> }.into_any()
     }
 
     pub(super) fn dialog(self, rescue: Rescue) -> AnyView {
@@ -202,7 +220,7 @@ fn others(rescue: Rescue) -> AnyView {
         let mut options: Vec<(String, String)> = all.get();
         (!options.is_empty()).then(|| {
             options.insert(0, (String::new(), "None".to_owned()));
-            view! { <Select label="A snapshot of another cluster, or of none" name="other_snapshot" value=value options=options/> }
+            view! { <Select label="Snapshot from another or unknown cluster" name="other_snapshot" value=value options=options/> }
         })
     };
     let may = rescue.cluster.with_value(|id| Session::get().may_in(Some(id), Action::ManageSnapshots));
@@ -257,6 +275,6 @@ mod tests {
         let (shown, older) = lines(&ways);
         assert_eq!((shown.len(), older.len()), (5, 2));
         assert!(shown[0].best && !shown[1].best && shown[4].refused == "no data");
-        assert!(shown[0].name.contains("with its log"));
+        assert!(shown[0].name.contains("Database and WAL"));
     }
 }

@@ -19,28 +19,28 @@ use quorate_domain::{
 pub(super) fn words(health: &ConsoleBackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
     let mut all = Vec::new();
     let last = match health.last_good {
-        Some(at) => format!("the last good one is of {}", format::ago(now.since(at))),
-        None => "there is no good one".to_owned(),
+        Some(at) => format!("last good backup {}", format::ago(now.since(at))),
+        None => "no good backup exists".to_owned(),
     };
     let overdue = health.overdue_since(now);
     if let Some(due) = overdue {
         let due = format::ago(now.since(due));
-        all.push((Tone::Bad, format!("Copy of the console's database overdue: due {due}, {last}")));
+        all.push((Tone::Bad, format!("Console backup overdue: due {due}, {last}")));
     }
     if !health.problem.is_empty() {
-        all.push((Tone::Bad, format!("The newest copy of the console's database failed: {}", health.problem)));
+        all.push((Tone::Bad, format!("The latest console backup failed: {}", health.problem)));
     }
     match (health.last_good, overdue) {
         (Some(at), None) => {
-            all.push((Tone::Ok, format!("Console's database last copied {}", format::ago(now.since(at)))));
+            all.push((Tone::Ok, format!("Last console backup {}", format::ago(now.since(at)))));
         }
-        (None, None) => all.push((Tone::Risk, "The console's own database was never copied".to_owned())),
+        (None, None) => all.push((Tone::Risk, "The console has never been backed up".to_owned())),
         (_, Some(_)) => {}
     }
     if !health.scheduled {
         all.push((
             Tone::Risk,
-            "It is not copied automatically: if this machine is lost, what the console knows is lost".to_owned(),
+            "Console backups are not scheduled: if this machine is lost, the console's data is lost".to_owned(),
         ));
     }
     all
@@ -49,15 +49,15 @@ pub(super) fn words(health: &ConsoleBackupHealth, now: Timestamp) -> Vec<(Tone, 
 /// A copy in the table.
 pub(super) fn row(copy: &ConsoleBackup, vaults: &[Vault]) -> Row {
     let state = match copy.state {
-        SnapshotState::Taking => Cell::Badge { tone: Tone::Busy, text: "being made".into() },
+        SnapshotState::Taking => Cell::Badge { tone: Tone::Busy, text: "in progress".into() },
         SnapshotState::Good => Cell::Badge { tone: Tone::Ok, text: "good".into() },
         SnapshotState::Failed => Cell::Badge { tone: Tone::Bad, text: format!("failed: {}", copy.problem) },
     };
     let vault = copy.vault.as_ref().and_then(|id| vaults.iter().find(|vault| vault.id == *id));
     let place = match (vault, &copy.vault) {
-        (Some(vault), _) => Cell::Text(format!("vault {}", vault.name)),
+        (Some(vault), _) => Cell::Text(format!("storage {}", vault.name)),
         (None, Some(_)) => Cell::Empty,
-        (None, None) => Cell::Muted("by the command line".into()),
+        (None, None) => Cell::Muted("command line".into()),
     };
     let size = if copy.state == SnapshotState::Good {
         Cell::Number { value: copy.bytes.0, text: format::bytes(copy.bytes.0) }
@@ -81,12 +81,14 @@ pub(super) fn row(copy: &ConsoleBackup, vaults: &[Vault]) -> Row {
 pub(super) fn warning(vault: &Vault) -> String {
     if let VaultPlace::Local { .. } = vault.place {
         return format!(
-            "{} is a folder of this machine: if the machine is lost, so are these copies. Take a vault elsewhere, or copy that folder away.",
+            "{} is a directory on this machine. If the machine is lost, these backups are lost too. Use remote \
+             storage, or copy the directory to another machine.",
             place_words(&vault.place)
         );
     }
     match &vault.recipient {
-        Some(_) => "This vault encrypts: keep its age identity elsewhere, too. The console's own copy of it is in what is encrypted.".into(),
+        Some(_) => "This storage is encrypted. Keep its age identity in a separate place: the console's copy is inside \
+         the encrypted backup.".into(),
         None => String::new(),
     }
 }
@@ -109,11 +111,11 @@ mod tests {
             scheduled: true,
         };
         let told = words(&health, NOW);
-        assert_eq!(told[0].1, "Copy of the console's database overdue: due 6 h ago, the last good one is of 1 d ago");
-        assert_eq!(told[1].1, "The newest copy of the console's database failed: the bucket is full");
+        assert_eq!(told[0].1, "Console backup overdue: due 6 h ago, last good backup 1 d ago");
+        assert_eq!(told[1].1, "The latest console backup failed: the bucket is full");
         assert!(told.iter().all(|(tone, _)| *tone == Tone::Bad), "{told:?}");
         (health.last_good, health.problem) = (Some(Timestamp(95 * HOUR)), String::new());
-        assert_eq!(words(&health, NOW), [(Tone::Ok, "Console's database last copied 5 h ago".to_owned())]);
+        assert_eq!(words(&health, NOW), [(Tone::Ok, "Last console backup 5 h ago".to_owned())]);
         let never = words(&ConsoleBackupHealth::default(), NOW);
         assert_eq!(never.len(), 2);
         assert!(never.iter().all(|(tone, _)| *tone == Tone::Risk), "{never:?}");
@@ -123,7 +125,7 @@ mod tests {
     fn a_vault_that_burns_with_the_console_is_warned_of() {
         let mut vault = sample::vault();
         vault.place = VaultPlace::Local { directory: "/srv/vault".into() };
-        assert!(warning(&vault).starts_with("/srv/vault is a folder of this machine"));
+        assert!(warning(&vault).starts_with("/srv/vault is a directory on this machine"));
         vault.place = VaultPlace::S3 {
             endpoint: String::new(),
             region: String::new(),
@@ -157,8 +159,8 @@ mod tests {
         let shown = |copy: &ConsoleBackup| {
             row(copy, &[sample::vault()]).cells.iter().map(Cell::search_text).collect::<Vec<_>>()
         };
-        assert_eq!(shown(&copy)[1..5], ["good", "vault local", "console-x.db", "2 KiB"]);
+        assert_eq!(shown(&copy)[1..5], ["good", "storage local", "console-x.db", "2 KiB"]);
         (copy.state, copy.problem, copy.vault) = (SnapshotState::Failed, "full".into(), None);
-        assert_eq!(shown(&copy)[1..5], ["failed: full", "by the command line", "console-x.db", ""]);
+        assert_eq!(shown(&copy)[1..5], ["failed: full", "command line", "console-x.db", ""]);
     }
 }

@@ -28,12 +28,13 @@ pub(super) fn panel(id: SnapshotId) -> AnyView {
     });
     let content = move || match bundle.get() {
         Some(bundle) => shown(bundle),
-        None => view! { <Button label="Show what lies beside it" busy=task.busy on_press=show/> }.into_any(),
+        None => view! { <Button label="Show files" busy=task.busy on_press=show/> }.into_any(),
     };
     view! {
-        <section class="panel" aria-label="Beside it">
-            <h2>"Beside it in the vault"</h2>
-            <p class="muted">"Its manifest, and each member’s etcd.conf and unit as they were. They may hold secrets, so the audit trail notes who looks."</p>
+        <section class="panel" aria-label="Manifest and configuration files">
+            <h2>"Manifest and configuration files"</h2>
+            <p class="muted">"The manifest, and each member’s etcd.conf and unit file at the time of the snapshot. These files \
+             may contain secrets, so viewing them is recorded in the audit log."</p>
             <ProblemBox problem=task.problem/>
             {move || content()}
         </section>
@@ -44,14 +45,14 @@ pub(super) fn panel(id: SnapshotId) -> AnyView {
 /// What the manifest says, in a sentence.
 fn manifest_words(bundle: &Bundle) -> String {
     match &bundle.manifest {
-        None => "There is no manifest beside it any more: whoever finds the file without this console does not know what it is.".to_owned(),
+        None => "The manifest is missing. Without this console, the snapshot file cannot be identified.".to_owned(),
         Some(manifest) => {
             let of = &manifest.snapshot;
             let files = match &manifest.configurations {
-                Some(name) => format!("the members’ files are in {name}"),
-                None => "there are no members’ files".to_owned(),
+                Some(name) => format!("member configuration files are in {name}"),
+                None => "no member configuration files".to_owned(),
             };
-            format!("The manifest says: {} bytes, SHA-256 {}; {files}.", of.bytes, of.sha256)
+            format!("Manifest: {} bytes, SHA-256 {}; {files}.", of.bytes, of.sha256)
         }
     }
 }
@@ -97,7 +98,7 @@ mod tests {
     #[test]
     fn the_manifest_is_told_in_a_sentence() {
         let none = Bundle { manifest: None, members: Vec::new(), problem: String::new() };
-        assert!(manifest_words(&none).starts_with("There is no manifest"));
+        assert!(manifest_words(&none).starts_with("The manifest is missing"));
         let manifest = Manifest { snapshot: sample::snapshot(), configurations: Some("x.configurations.json".into()) };
         let words = manifest_words(&Bundle { manifest: Some(manifest), ..none });
         assert!(words.contains("8224 bytes") && words.ends_with("in x.configurations.json."), "{words}");

@@ -13,10 +13,10 @@ use quorate_domain::snapshots::{Origin, Snapshot, V2_OMITTED, Vault, VaultPlace}
 pub(super) fn progress_words(snapshot: &Snapshot) -> String {
     let (now, of) = (snapshot.bytes.0, snapshot.expected.0);
     match (snapshot.origin == Origin::Upload, of) {
-        (true, 0) => format!("Being brought: {}", format::bytes(now)),
-        (true, of) => format!("Being brought: {} of {}", format::bytes(now), format::bytes(of.max(now))),
-        (false, 0) => "Being taken: asking a member for it".to_owned(),
-        (false, of) => format!("Being taken: {} of {}", format::bytes(now), format::bytes(of.max(now))),
+        (true, 0) => format!("Uploading: {}", format::bytes(now)),
+        (true, of) => format!("Uploading: {} of {}", format::bytes(now), format::bytes(of.max(now))),
+        (false, 0) => "Taking snapshot: waiting for a member".to_owned(),
+        (false, of) => format!("Taking snapshot: {} of {}", format::bytes(now), format::bytes(of.max(now))),
     }
 }
 
@@ -34,15 +34,15 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
     };
     let vault = vault.map_or(Cell::Empty, |vault| Cell::Text(place(vault)));
     let encrypted = match (snapshot.encrypted, snapshot.locked) {
-        (false, _) => "no: it holds every secret of its cluster",
-        (true, false) => "yes, by age",
-        (true, true) => "yes, by age; the console cannot decrypt it, so it is neither tried out nor opened here",
+        (false, _) => "no: contains all secrets of the cluster",
+        (true, false) => "yes, with age",
+        (true, true) => "yes, with age; the console has no identity, so it cannot verify or open the snapshot",
     };
     vec![
         ("Cluster", cluster),
         ("Taken", Cell::Ago(snapshot.at)),
-        ("Why", origin_cell(snapshot)),
-        ("From member", Cell::text_or_dash(snapshot.member.clone())),
+        ("Origin", origin_cell(snapshot)),
+        ("Source member", Cell::text_or_dash(snapshot.member.clone())),
         ("Revision", snapshot.revision.map_or(Cell::Empty, |revision| Cell::count(revision.0))),
         ("etcd", snapshot.etcd().map_or(Cell::Empty, Cell::Text)),
         (
@@ -50,10 +50,10 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
             if snapshot.etcd_cluster.is_empty() { Cell::Empty } else { Cell::Id(snapshot.etcd_cluster.clone()) },
         ),
         ("Size", Cell::Text(format::bytes(snapshot.bytes.0))),
-        ("Vault", vault),
+        ("Storage", vault),
         ("Encrypted", Cell::Text(encrypted.into())),
-        ("Protected", Cell::Text(if snapshot.protected { "yes: nothing deletes it" } else { "no" }.into())),
-        ("Console’s id", Cell::Id(snapshot.id.to_string())),
+        ("Protected", Cell::Text(if snapshot.protected { "yes: cannot be deleted" } else { "no" }.into())),
+        ("Snapshot ID", Cell::Id(snapshot.id.to_string())),
     ]
 }
 
@@ -65,9 +65,9 @@ pub(super) fn about(snapshot: &Snapshot, vault: Option<&Vault>) -> AnyView {
 /// Whether etcd's own digest was right.
 fn seal_words(snapshot: &Snapshot) -> &'static str {
     match snapshot.sealed_by_etcd {
-        Some(true) => "there, and right",
-        Some(false) => "wrong: it is not what etcd sent",
-        None if snapshot.is_good() => "none, as a copied database has none",
+        Some(true) => "valid",
+        Some(false) => "invalid: the file differs from what etcd sent",
+        None if snapshot.is_good() => "none (copied database files have no checksum)",
         None => "not known yet",
     }
 }
@@ -85,9 +85,9 @@ pub(super) fn proof(snapshot: &Snapshot) -> AnyView {
     let content = snapshot.content.as_ref();
     let facts = vec![
         ("SHA-256", id(&snapshot.sha256)),
-        ("etcd’s digest", Cell::Text(seal_words(snapshot).into())),
-        ("Live keys", content.map_or(Cell::Muted("not gone through yet".into()), |c| Cell::count(c.keys.0))),
-        ("Their digest", content.map_or(Cell::Empty, |c| id(&c.digest))),
+        ("etcd checksum", Cell::Text(seal_words(snapshot).into())),
+        ("Live keys", content.map_or(Cell::Muted("not verified yet".into()), |c| Cell::count(c.keys.0))),
+        ("Key checksum", content.map_or(Cell::Empty, |c| id(&c.digest))),
     ];
     let problem = (!snapshot.problem.is_empty()).then(|| {
         let (class, icon) =
@@ -102,7 +102,8 @@ pub(super) fn proof(snapshot: &Snapshot) -> AnyView {
         {caveats}
         {fact_list(facts)}
         <p class="muted snapshot-proof">
-            "The keys’ digest is reckoned over each key, its value and its revision in a throw-away etcd. A restore is held against it on every member before anybody is let in."
+            "The key checksum is calculated in a temporary etcd from every key, value and revision. After a \
+             restore, each member is verified against it before clients can connect."
         </p>
     }
     .into_any()
@@ -118,15 +119,15 @@ mod tests {
     fn one_on_its_way_says_how_far_it_is() {
         let mut snapshot = sample::snapshot();
         (snapshot.bytes, snapshot.expected) = (Wide(1 << 20), Wide(4 << 20));
-        assert_eq!(progress_words(&snapshot), "Being taken: 1 MiB of 4 MiB");
+        assert_eq!(progress_words(&snapshot), "Taking snapshot: 1 MiB of 4 MiB");
         (snapshot.origin, snapshot.expected) = (Origin::Upload, Wide(0));
-        assert_eq!(progress_words(&snapshot), "Being brought: 1 MiB");
+        assert_eq!(progress_words(&snapshot), "Uploading: 1 MiB");
     }
 
     #[test]
     fn a_copied_database_has_no_digest_of_etcds_and_says_so() {
         let mut snapshot = sample::snapshot();
-        assert_eq!(seal_words(&snapshot), "there, and right");
+        assert_eq!(seal_words(&snapshot), "valid");
         snapshot.sealed_by_etcd = None;
         assert!(seal_words(&snapshot).starts_with("none"));
         snapshot.state = SnapshotState::Taking;
