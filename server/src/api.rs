@@ -50,9 +50,10 @@ pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
 #[openapi(
     info(
         title = "Quorate",
-        description = "Installs, watches and changes etcd clusters on plain servers. Every request but this document \
-            carries `Authorization: Bearer quorate_…`; make a token under Settings or with `quorate token create`. \
-            Errors are `application/problem+json`. 64-bit numbers are strings, times are milliseconds since 1970."
+        description = "Install, monitor and manage etcd clusters on Linux servers. Every request except the one for this \
+         document needs the header `Authorization: Bearer quorate_…`. Create an API token under Settings or \
+         with `quorate token create`. Errors use `application/problem+json`. 64-bit numbers are strings. Times \
+         are milliseconds since the Unix epoch."
     ),
     components(schemas(
         problem::ProblemBody,
@@ -218,18 +219,18 @@ fn complete(operation: &mut Operation) {
             && response.description.is_empty()
         {
             let words = match status.as_str() {
-                "201" => "It was made.",
-                "202" => "It was started.",
-                "204" => "It was done.",
-                "409" => "It is busy, or the facts moved; see `plan` then.",
-                _ => "The answer.",
+                "201" => "Created.",
+                "202" => "Accepted.",
+                "204" => "Success. The response has no body.",
+                "409" => "Conflict: the resource is busy, or the plan has changed. A changed plan is returned in `plan`.",
+                _ => "Success.",
             };
             words.clone_into(&mut response.description);
         }
     }
     let content = ContentBuilder::new().schema(Some(Ref::from_schema_name("ProblemBody"))).build();
     let response = ResponseBuilder::new()
-        .description("What went wrong and what to do.")
+        .description("Error details.")
         .content("application/problem+json", content)
         .build();
     operation.responses.responses.insert("default".to_owned(), RefOr::T(response));

@@ -20,15 +20,14 @@ use quorate_core::audit::{SyslogServer, WebhookUrl};
 use std::{io::IsTerminal, net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 use tracing_subscriber::EnvFilter;
 
-/// Installs, watches, changes, saves and rescues etcd clusters on plain servers, from the browser.
+/// Web console to install, monitor, manage, back up and recover etcd clusters on Linux servers.
 ///
-/// Start with `quorate serve --data-dir DIR` and open the link it prints. Everything the console keeps is in that
-/// directory: the database, and beside it the key that its secrets are sealed with. Keep a copy of that key
-/// (`master.key`) elsewhere.
+/// Run `quorate serve --data-dir DIR` and open the link it prints. The data directory holds all state: the database and the
+/// master key that encrypts its secrets. Keep a copy of the master key (`master.key`) on another machine.
 #[derive(Parser)]
 #[command(name = "quorate", version, max_term_width = 100)]
-#[command(after_help = "Every option can stand in the environment (QUORATE_LISTEN=…) or in the file that --config \
-    names (listen = \"127.0.0.1:3000\"). The command line wins over the environment, that over the file.")]
+#[command(after_help = "Options can also be set in the environment (QUORATE_LISTEN=…) or in the --config file (listen = \
+ \"127.0.0.1:3000\"). The command line overrides the environment, which overrides the file.")]
 struct Cli {
     #[command(flatten)]
     common: Common,
@@ -41,16 +40,16 @@ const LAST_TASKS: Duration = Duration::from_millis(300);
 
 #[derive(Args)]
 struct Common {
-    /// Where the database, its key and caches are [default: /var/lib/quorate]
+    /// Directory for the database, master key and caches [default: /var/lib/quorate]
     #[arg(long, global = true, env = "QUORATE_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// A TOML file with any of these options
+    /// TOML configuration file
     #[arg(long, global = true, env = "QUORATE_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// What is logged: error, warn, info, debug, or a filter such as `info,quorate_operations=debug` [default: info]
+    /// Log level (error, warn, info, debug) or a filter such as `info,quorate_operations=debug` [default: info]
     #[arg(long, global = true, env = "QUORATE_LOG", value_name = "FILTER")]
     log: Option<String>,
-    /// Where the master key is, if not in the data directory [default: <DIR>/master.key]
+    /// Path of the master key [default: <DIR>/master.key]
     #[arg(long, global = true, env = "QUORATE_MASTER_KEY", value_name = "FILE")]
     master_key: Option<PathBuf>,
 }
@@ -59,45 +58,45 @@ struct Common {
 enum Command {
     /// Run the console
     ///
-    /// Listens on loopback. To be reached from elsewhere it serves TLS (`--listen 0.0.0.0:8443 --public-url
-    /// https://quorate.example.net:8443 --tls-cert FILE --tls-key FILE`), or stands behind a proxy that does
-    /// (`--trusted-proxy 10.0.0.5 --public-url https://quorate.example.net`). Stops within five seconds on SIGINT or
-    /// SIGTERM; operations that are under way are taken up again at the next start.
+    /// Listens on loopback by default. For remote access, serve TLS (`--listen 0.0.0.0:8443 --public-url
+    /// https://quorate.example.net:8443 --tls-cert FILE --tls-key FILE`) or use a TLS-terminating proxy (`--trusted-proxy
+    /// 10.0.0.5 --public-url https://quorate.example.net`). Stops within five seconds of SIGINT or SIGTERM. Running
+    /// operations resume at the next start.
     Serve(Box<Serve>),
-    /// Bring the database to this version and exit (serve does so by itself)
+    /// Migrate the database to this version and exit (serve migrates automatically)
     Migrate,
-    /// Copy the console's database, also while it runs: everything but the master key
+    /// Back up the console's database, without the master key
     ///
-    /// The copy is consistent and gone through; its last line proves it. Bring it back with `quorate restore` and the copy of
-    /// master.key that you keep elsewhere. For example:
+    /// Works while the console is running. The backup is consistent and verified, and its last line is a checksum. To
+    /// restore it, use `quorate restore` with your separate copy of master.key. For example:
     /// quorate backup --data-dir /var/lib/quorate --to - | ssh elsewhere 'cat > quorate.copy'
     Backup(safety::Backup),
-    /// Bring a copy back, on this machine or a new one
+    /// Restore a console backup on this machine or a new one
     ///
-    /// Proves the copy, its key and its schema before anything is written. Operations that were under way when it was made rest and
-    /// wait for a look; nobody stays logged in. For example:
+    /// Verifies the backup, master key and schema before writing anything. Operations that were running at the time of the
+    /// backup are paused for review. All users are logged out. For example:
     /// quorate restore --data-dir /var/lib/quorate --from quorate.copy --key master.key
     Restore(safety::Restore),
-    /// Make users, change what they may, and bring back whoever is locked out
+    /// Manage users and roles, and recover locked-out accounts
     #[command(subcommand)]
     User(accounts::User),
-    /// Make, list and revoke API tokens
+    /// Create, list and revoke API tokens
     #[command(subcommand)]
     Token(tokens::Token),
-    /// Look after clusters when a second person is not to be had
+    /// Override the two-person rule in an emergency
     #[command(subcommand)]
     Cluster(clusters::Cluster),
-    /// Look after the audit trail
+    /// Verify the audit log
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Look after what secrets are sealed with
+    /// Manage the master key
     #[command(subcommand)]
     Secrets(secrets::Secrets),
     /// Print a hardened systemd unit for the console
     Unit,
     /// Print the OpenAPI document of /api/v1
     Openapi,
-    /// Ask a running console whether it is ready; exits 0 when it is
+    /// Check whether a running console is ready (exit status 0 if ready)
     Healthcheck(healthcheck::Healthcheck),
 }
 
@@ -106,19 +105,20 @@ struct Serve {
     /// Address and port to listen on [default: 127.0.0.1:3000]
     #[arg(long, env = "QUORATE_LISTEN", value_name = "ADDRESS:PORT", value_parser = parse_listen)]
     listen: Option<SocketAddr>,
-    /// The URL people type; other host names than its own and loopback ones are refused [default: http://<listen>]
+    /// URL at which users reach the console; requests for other non-loopback host names are rejected [default:
+    /// http://<listen>]
     #[arg(long, env = "QUORATE_PUBLIC_URL", value_name = "URL")]
     public_url: Option<PublicUrl>,
-    /// Address or network of a proxy whose X-Forwarded-For is believed; may be given several times
+    /// Address or network of a proxy whose X-Forwarded-For header is trusted; repeatable
     #[arg(long, env = "QUORATE_TRUSTED_PROXY", value_name = "ADDRESS[/BITS]", value_delimiter = ',')]
     trusted_proxy: Vec<Cidr>,
-    /// Where etcd's releases are downloaded from, in upstream's layout
+    /// Base URL for etcd release downloads, with the upstream directory layout
     #[arg(long, env = "QUORATE_ETCD_DOWNLOAD_URL", value_name = "URL")]
     etcd_download_url: Option<String>,
     /// Patroni namespace to search in clusters with more than 10,000 keys, in addition to /service/; repeatable
     #[arg(long, env = "QUORATE_PATRONI_NAMESPACE", value_name = "PREFIX", value_delimiter = ',')]
     patroni_namespace: Vec<String>,
-    /// A bucket that may use the AWS credentials of this process: BUCKET at AWS, or ENDPOINT/BUCKET; may be given several times
+    /// Bucket that may use the AWS credentials of this process: BUCKET on AWS, or ENDPOINT/BUCKET; repeatable
     #[arg(long, env = "QUORATE_AWS_CREDENTIAL_BUCKETS", value_name = "BUCKET", value_delimiter = ',')]
     aws_credential_buckets: Vec<String>,
     #[command(flatten)]
@@ -131,33 +131,33 @@ struct Serve {
 #[derive(Args)]
 #[command(next_help_heading = "TLS")]
 struct Tls {
-    /// Serve TLS with this certificate (PEM, followed by those that vouch for it); a new one is taken over when the file
-    /// changes, or on SIGHUP
+    /// Serve TLS with this certificate chain (PEM); reloaded when the file changes or on SIGHUP
     #[arg(long, env = "QUORATE_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
-    /// The certificate's key (PEM)
+    /// Private key of the certificate (PEM)
     #[arg(long, env = "QUORATE_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// Serve TLS with a certificate that is made once and kept in the data directory; compare its fingerprint in the browser
+    /// Serve TLS with a self-signed certificate, generated once and stored in the data directory; verify its fingerprint in
+    /// the browser
     #[arg(long, env = "QUORATE_TLS_SELF_SIGNED", value_parser = clap::builder::FalseyValueParser::new())]
     tls_self_signed: bool,
 }
 
 /// Where audit rows are sent to, beside the database.
 #[derive(Args)]
-#[command(next_help_heading = "Audit rows sent elsewhere")]
+#[command(next_help_heading = "Audit log forwarding")]
 struct Shipping {
-    /// A syslog server (RFC 5424): udp://HOST[:514], tcp://HOST[:601] or tls://HOST[:6514]
+    /// Syslog server (RFC 5424): udp://HOST[:514], tcp://HOST[:601] or tls://HOST[:6514]
     #[arg(long, env = "QUORATE_AUDIT_SYSLOG", value_name = "URL")]
     audit_syslog: Option<SyslogServer>,
-    /// A URL that takes POSTs of NDJSON, signed in the header Quorate-Signature: t=<seconds>,v1=<HMAC-SHA-256 over
-    /// "<seconds>.<body>">
+    /// URL that receives entries as NDJSON POST requests, signed in the header Quorate-Signature:
+    /// t=<seconds>,v1=<HMAC-SHA-256 over "<seconds>.<body>">
     #[arg(long, env = "QUORATE_AUDIT_WEBHOOK", value_name = "URL", hide_env_values = true)]
     audit_webhook: Option<WebhookUrl>,
-    /// A file with the secret that those are signed with
+    /// File containing the webhook signing secret
     #[arg(long, env = "QUORATE_AUDIT_WEBHOOK_SECRET", value_name = "FILE")]
     audit_webhook_secret: Option<PathBuf>,
-    /// A file with the only authorities (PEM) that may vouch for both, instead of the system's
+    /// CA certificates (PEM) for verifying the syslog server and webhook, instead of the system trust store
     #[arg(long, env = "QUORATE_AUDIT_CA", value_name = "FILE")]
     audit_ca: Option<PathBuf>,
 }
@@ -219,7 +219,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         .thread_stack_size(4 << 20)
         .enable_all()
         .build()
-        .map_err(|source| StartError::System { what: "the runtime cannot start", source })?;
+        .map_err(|source| StartError::System { what: "cannot start the async runtime", source })?;
     // Held until every task is gone: the next console must not meet one of this one's at a host.
     let lock = match &command {
         Command::Serve(_) => {

@@ -392,7 +392,7 @@ fn gathered<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) -
 }
 
 fn sse(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -> Response {
-    let keep_alive = KeepAlive::new().interval(HEARTBEAT).text("still here");
+    let keep_alive = KeepAlive::new().interval(HEARTBEAT).text("keep-alive");
     let mut response = Sse::new(events).keep_alive(keep_alive).into_response();
     // nginx would hold events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", http::HeaderValue::from_static("no"));

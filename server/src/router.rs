@@ -136,7 +136,7 @@ async fn api_problems(request: Request, next: Next) -> Response {
 }
 
 async fn no_such_operation() -> api::problem::ApiProblem {
-    Problem::new(ProblemKind::NotFound, "There is no such operation; see /api/v1/openapi.json").into()
+    Problem::new(ProblemKind::NotFound, "API route not found; see /api/v1/openapi.json").into()
 }
 
 async fn static_files(request: Request, next: Next) -> Response {
@@ -196,6 +196,6 @@ async fn log(request: Request, next: Next) -> Response {
     let began = tokio::time::Instant::now();
     let response = tracing::Instrument::instrument(next.run(request), span.clone()).await;
     let millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-    tracing::debug!(parent: &span, status = response.status().as_u16(), millis, "answered");
+    tracing::debug!(parent: &span, status = response.status().as_u16(), millis, "request completed");
     response
 }

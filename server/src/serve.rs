@@ -41,7 +41,7 @@ pub enum StartError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
     /// The data directory.
-    #[error("the data directory {} cannot be used", path.display())]
+    #[error("cannot use the data directory {}", path.display())]
     DataDir {
         /// Which.
         path: PathBuf,
@@ -65,7 +65,7 @@ pub enum StartError {
         source: std::io::Error,
     },
     /// The certificate.
-    #[error("TLS cannot be served")]
+    #[error("cannot serve TLS")]
     Tls(#[from] TlsError),
     /// The service layer.
     #[error(transparent)]
@@ -201,7 +201,7 @@ pub async fn serve(settings: Settings) -> Result<(), StartError> {
         std::process::exit(130);
     });
     let url = settings.public_url();
-    tracing::info!(listen = %settings.listen, %url, data_dir = %settings.data_dir.display(), "the console is there");
+    tracing::info!(listen = %settings.listen, %url, data_dir = %settings.data_dir.display(), "console started");
     tokio::spawn(setup_link::keep_shown(console.clone(), url, settings.data_dir.clone(), stop.clone()));
     run(listener, console, &settings, stop).await
 }
@@ -231,14 +231,14 @@ pub async fn run(
     let ended = tokio::select! {
         ended = server => ended,
         () = deadline => {
-            tracing::warn!("some requests did not end in time and are cut off");
+            tracing::warn!("aborting requests that did not finish before the shutdown timeout");
             Ok(())
         }
     };
     if tokio::time::timeout(CLOSE, console.stop()).await.is_err() {
-        tracing::warn!("some connections to hosts did not close in time");
+        tracing::warn!("timed out closing host connections");
     }
-    ended.map_err(|source| StartError::System { what: "the listener broke", source })
+    ended.map_err(|source| StartError::System { what: "the listener failed", source })
 }
 
 /// The certificates that are served; none in the clear.
@@ -255,7 +255,7 @@ fn dress(
     settings: &Settings,
     stop: &CancellationToken,
 ) -> Result<tls::Listener, StartError> {
-    let failed = |source| StartError::System { what: "the listener has no address", source };
+    let failed = |source| StartError::System { what: "cannot get the listener's address", source };
     let url = settings.public_url();
     let Some(certificates) = certificates(settings)? else {
         console.auth.note_serving(Serving { url: url.to_string(), certificate: None });
@@ -283,7 +283,7 @@ struct Signals {
 
 impl Signals {
     fn new() -> Result<Self, StartError> {
-        let failed = |source| StartError::System { what: "signals cannot be received", source };
+        let failed = |source| StartError::System { what: "cannot install signal handlers", source };
         Ok(Self {
             interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
             terminate: signal(SignalKind::terminate()).map_err(failed)?,

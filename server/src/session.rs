@@ -116,7 +116,7 @@ fn cookie_name(url: &PublicUrl) -> String {
 /// Finds the actor behind the cookie and notes that the session is in use.
 pub async fn load(State(state): State<AppState>, mut request: Request, next: Next) -> Response {
     let Some(session) = request.extensions().get::<Session>().cloned() else {
-        return ApiProblem(Problem::new(ProblemKind::Internal, "The route has no session layer")).into_response();
+        return ApiProblem(Problem::new(ProblemKind::Internal, "Sessions are not configured for this route")).into_response();
     };
     let source = source_in(request.extensions());
     let counts = request.uri().path() != "/events";
@@ -157,7 +157,7 @@ async fn current(
 async fn note_seen(console: &Console, session: &Session) {
     let Some(id) = session.id() else { return };
     if let Err(error) = store::note_seen(console, &id).await {
-        tracing::warn!(error = quorate_core::error::chain(&error), "the use of a session was not noted");
+        tracing::warn!(error = quorate_core::error::chain(&error), "cannot record session activity");
     }
 }
 
@@ -182,9 +182,9 @@ pub async fn still_good(console: &Console, session: &SessionId, then: &Actor) ->
 
 fn broken(error: tower_sessions::session::Error) -> CoreError {
     let Some(reason) = store::out_of_reach(&error) else {
-        return CoreError::caused("the session cannot be kept", error);
+        return CoreError::caused("cannot save the session", error);
     };
-    Problem::new(ProblemKind::Unavailable, "The console cannot keep or read sessions just now")
+    Problem::new(ProblemKind::Unavailable, "Session storage is temporarily unavailable")
         .with_detail(reason)
         .into()
 }
@@ -248,7 +248,7 @@ impl Port {
         if self.jar.keep(&self.console, Kept::Attempt, attempt).await? {
             return Ok(());
         }
-        Err(Problem::new(ProblemKind::Invalid, "The page to go on to has too long an address; begin at the login"))
+        Err(Problem::new(ProblemKind::Invalid, "The redirect URL is too long; start again from the login page"))
     }
 
     /// Takes the login out that an answer with this state belongs to: there is none for the next one.

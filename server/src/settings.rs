@@ -147,10 +147,10 @@ pub struct Overrides {
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
     /// The config file is not there; it was named, so it is not optional.
-    #[error("the config file {0} is not there")]
+    #[error("config file {0} not found")]
     Missing(PathBuf),
     /// A value cannot be read.
-    #[error("a setting cannot be used: {0}")]
+    #[error("invalid setting: {0}")]
     Value(#[source] Box<figment::Error>),
     /// Passwords would cross a network in the clear.
     #[error(
@@ -160,21 +160,21 @@ pub enum SettingsError {
     )]
     PlainText(SocketAddr),
     /// Half of TLS.
-    #[error("--tls-cert and --tls-key go together, and not with --tls-self-signed")]
+    #[error("--tls-cert and --tls-key must be used together and cannot be combined with --tls-self-signed")]
     HalfTls,
     /// The name would not be the one that is served.
-    #[error("the console serves TLS, so --public-url begins with https://, not {0}")]
+    #[error("--public-url must start with https:// when TLS is enabled, but is {0}")]
     PlainUrl(PublicUrl),
     /// Nobody would know by which name people come.
     #[error(
-        "--listen {0} stands for every address: say by which name people come, with --public-url https://NAME[:PORT]"
+        "--listen {0} is a wildcard address; set the console's URL with --public-url https://NAME[:PORT]"
     )]
     NoName(SocketAddr),
     /// Batches that nobody could trust.
-    #[error("--audit-webhook needs --audit-webhook-secret FILE: what batches are signed with")]
+    #[error("--audit-webhook requires a signing secret; set --audit-webhook-secret FILE")]
     NoSecret,
     /// A named file cannot be used.
-    #[error("{} cannot be used", path.display())]
+    #[error("cannot read {}", path.display())]
     File {
         /// Which.
         path: PathBuf,
@@ -183,7 +183,7 @@ pub enum SettingsError {
         source: std::io::Error,
     },
     /// The secret is none.
-    #[error("{} holds fewer than 16 characters: that is no secret", .0.display())]
+    #[error("the secret in {} must be at least 16 characters long", .0.display())]
     ShortSecret(PathBuf),
 }
 

@@ -38,7 +38,7 @@ pub async fn keep_shown(console: Console, url: PublicUrl, data_dir: PathBuf, sto
                 shown = Some(code);
             }
             Err(error) => {
-                tracing::error!(error = %quorate_domain::Problem::from(error), "no set-up link could be made")
+                tracing::error!(error = %quorate_domain::Problem::from(error), "cannot create a setup link")
             }
         }
         tokio::select! {
@@ -69,17 +69,18 @@ fn show(url: &PublicUrl, code: &OneTimeCode, path: &Path) {
     let mut out = std::io::stdout();
     if out.is_terminal() {
         let text = format!(
-            "\n  Quorate has no user yet. Open this link within 30 minutes to make the first admin:\n\n      {link}\n\n"
+            "\n  Quorate has no users yet. Open this link within 30 minutes to create the first \
+             admin:\n\n      {link}\n\n"
         );
         let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
         return;
     }
     match write_private(path, &link) {
         Ok(()) => {
-            tracing::info!(file = %path.display(), "the console has no user yet; the set-up link is in this file")
+            tracing::info!(file = %path.display(), "the console has no users yet; the setup link is in this file")
         }
         Err(error) => {
-            tracing::error!(file = %path.display(), %error, "the set-up link could not be written");
+            tracing::error!(file = %path.display(), %error, "cannot write the setup link");
         }
     }
 }

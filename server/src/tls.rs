@@ -38,7 +38,7 @@ const REMIND_DAYS: i64 = 14;
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read or written.
-    #[error("{} cannot be used", path.display())]
+    #[error("cannot access {}", path.display())]
     File {
         /// Which.
         path: PathBuf,
@@ -55,10 +55,10 @@ pub enum TlsError {
         what: String,
     },
     /// Certificate and key are each fine and do not belong together, or are of a kind that is not known.
-    #[error("the certificate and its key cannot be used together")]
+    #[error("the private key does not match the certificate or is not supported")]
     Pair(#[source] rustls::Error),
     /// TLS itself.
-    #[error("TLS cannot be set up")]
+    #[error("cannot configure TLS")]
     Setup(#[source] rustls::Error),
 }
 
@@ -174,7 +174,7 @@ impl Certificates {
                 () = tokio::time::sleep(LOOK) => false,
             };
             if let Some(why) = renewals.news(self.renew(&url, console.now())) {
-                tracing::error!(error = why, "the console's own certificate could not be made anew");
+                tracing::error!(error = why, "cannot renew the self-signed certificate");
             }
             let mark = self.mark();
             if forced || mark != known {
@@ -186,7 +186,7 @@ impl Certificates {
                     }
                     Err(error) => {
                         let why = chain(&error);
-                        tracing::error!(error = why, "the new certificate is not served; the one before stays");
+                        tracing::error!(error = why, "cannot load the new certificate; still serving the previous certificate");
                         why
                     }
                 };
@@ -213,10 +213,10 @@ impl Certificates {
         if facts.not_after <= console.now() {
             tracing::error!(
                 until,
-                "the certificate has EXPIRED; it is served all the same: put a new one in its place"
+                "the TLS certificate has EXPIRED and is still being served; replace it"
             );
         } else if facts.not_after <= console.now().plus_millis(REMIND_DAYS * 86_400_000) {
-            tracing::warn!(until, "the certificate ends soon: put a new one in its place");
+            tracing::warn!(until, "the TLS certificate expires soon; replace it");
         }
     }
 }

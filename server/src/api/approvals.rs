@@ -29,11 +29,13 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ApprovalsQuery {
-    /// Those of one cluster only.
+    /// Return only requests for this cluster.
     pub cluster: Option<ClusterId>,
 }
 
-/// Requests for a second person's approval: open ones first, then the newest, at most 200.
+/// List approval requests
+///
+/// Returns at most 200 requests: open requests first, then newest first.
 #[utoipa::path(get, path = "/api/v1/approvals", tag = "approvals", params(ApprovalsQuery),
     responses((status = 200, body = Vec<ApprovalRequest>)))]
 pub async fn list_approvals(
@@ -45,7 +47,9 @@ pub async fn list_approvals(
     Ok(Json(state.console.operations.approvals(&permit, query.cluster).await?))
 }
 
-/// One request with the plan as it was reviewed, and what the caller may do with it.
+/// Get an approval request
+///
+/// Includes the plan as it was reviewed and the actions available to the caller.
 #[utoipa::path(get, path = "/api/v1/approvals/{id}", tag = "approvals", params(("id" = ApprovalId, Path)),
     responses((status = 200, body = ApprovalDetail)))]
 pub async fn get_approval(
@@ -57,7 +61,9 @@ pub async fn get_approval(
     Ok(Json(state.console.operations.approval(&permit, &id).await?))
 }
 
-/// What a request's plan would be now; one that is not the `same` cannot be approved.
+/// Get the current plan of an approval request
+///
+/// The request can be approved only if `same` is true.
 #[utoipa::path(get, path = "/api/v1/approvals/{id}/plan", tag = "approvals", params(("id" = ApprovalId, Path)),
     responses((status = 200, body = ApprovalCheck)))]
 pub async fn check_approval(
@@ -69,12 +75,14 @@ pub async fn check_approval(
     Ok(Json(state.console.operations.check_approval(&permit, &id).await?))
 }
 
-/// Approves somebody else's request. 202: what it asks for was started, or (without a Location) the rule was switched off. 409 with
-/// the plan as it is now when the facts moved since: the request cannot be approved then.
+/// Approve another user's request
+///
+/// Returns 202 when the operation has started or, without a `Location` header, when the two-person rule has been disabled.
+/// Returns 409 with the current plan if the plan has changed. Such a request cannot be approved.
 #[utoipa::path(post, path = "/api/v1/approvals/{id}/approve", tag = "approvals", params(("id" = ApprovalId, Path)),
     request_body = DecisionReason,
     responses(
-        (status = 202, body = ApprovalOutcome, headers(("Location" = String, description = "The operation."))),
+        (status = 202, body = ApprovalOutcome, headers(("Location" = String, description = "URL of the operation."))),
         (status = 409, body = ProblemBody, content_type = "application/problem+json"),
     ))]
 pub async fn approve_request(
@@ -94,7 +102,7 @@ pub async fn approve_request(
     })
 }
 
-/// Says no to somebody else's request.
+/// Reject another user's request
 #[utoipa::path(post, path = "/api/v1/approvals/{id}/reject", tag = "approvals", params(("id" = ApprovalId, Path)),
     request_body = DecisionReason, responses((status = 200, body = ApprovalRequest)))]
 pub async fn reject_request(
@@ -107,7 +115,7 @@ pub async fn reject_request(
     Ok(Json(state.console.operations.reject(&permit, &id, &decision.reason).await?))
 }
 
-/// Takes an own request back.
+/// Withdraw your own approval request
 #[utoipa::path(post, path = "/api/v1/approvals/{id}/withdraw", tag = "approvals", params(("id" = ApprovalId, Path)),
     responses((status = 200, body = ApprovalRequest)))]
 pub async fn withdraw_request(
@@ -119,8 +127,9 @@ pub async fn withdraw_request(
     Ok(Json(state.console.operations.withdraw(&permit, &id).await?))
 }
 
-/// Switches a cluster's two-person rule on, or asks somebody else to switch it off. Whether it is on stands in the cluster's
-/// `notes`.
+/// Enable or disable the two-person rule
+///
+/// Disabling the rule creates an approval request. The current setting is in the cluster's `notes`.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/two-person-rule", tag = "approvals", params(("id" = ClusterId, Path)),
     request_body = TwoPersonRule, responses((status = 200, body = TwoPersonRuleNow)))]
 pub async fn set_two_person_rule(

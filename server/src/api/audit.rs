@@ -18,9 +18,9 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AuditQuery {
-    /// `next` of the page before.
+    /// The `next` value of the previous page.
     pub before: Option<i64>,
-    /// How many; at most 10000. Where `next` is not null there are more.
+    /// Page size, at most 10000. More entries exist if `next` is not null.
     #[serde(default = "page")]
     pub limit: u32,
 }
@@ -33,13 +33,15 @@ fn page() -> u32 {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AnchorQuery {
-    /// A head (`v1:<row>:<hash>`) or the hash of a row.
+    /// A previously saved audit log head (`v1:<row>:<hash>`) or entry hash.
     #[serde(default)]
     #[param(required = false)]
     pub anchor: String,
 }
 
-/// The audit trail, newest first.
+/// List audit log entries
+///
+/// Sorted newest first.
 #[utoipa::path(get, path = "/api/v1/audit", tag = "audit", params(AuditFilter, AuditQuery),
     responses((status = 200, body = AuditPage)))]
 pub async fn list_audit_events(
@@ -52,7 +54,9 @@ pub async fn list_audit_events(
     Ok(Json(state.console.audit.audit_found(&permit, &filter, query.before, query.limit).await?))
 }
 
-/// The rows that a filter finds, oldest first, as a file.
+/// Export the audit log
+///
+/// Returns the matching entries as a file, oldest first.
 #[utoipa::path(get, path = "/api/v1/audit/export", tag = "audit", params(AuditFilter, AuditFileQuery),
     responses((status = 200, body = AuditEvent, content_type = "application/x-ndjson")))]
 pub async fn export_audit_events(
@@ -64,7 +68,9 @@ pub async fn export_audit_events(
     exported(&state, &caller.0, &filter, &query).await
 }
 
-/// Whether every row of the trail fits the one before it, and the anchor's row is still there. Reads all rows.
+/// Verify audit log integrity
+///
+/// Checks the hash chain and that the anchor entry still exists. Reads the entire log.
 #[utoipa::path(get, path = "/api/v1/audit/verify", tag = "audit", params(AnchorQuery),
     responses((status = 200, body = AuditVerdict)))]
 pub async fn verify_audit_trail(

@@ -69,7 +69,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
     type Rejection = ApiProblem;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiProblem> {
-        let missing = || Problem::new(ProblemKind::Internal, "The route has no token layer").into();
+        let missing = || Problem::new(ProblemKind::Internal, "Authentication is not configured for this route").into();
         parts.extensions.get::<Self>().cloned().ok_or_else(missing)
     }
 }
@@ -85,8 +85,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
         read.map(|Json(value)| Self(value)).map_err(|rejection| {
             let title = match &rejection {
                 JsonRejection::MissingJsonContentType(_) => "Send JSON with Content-Type: application/json",
-                JsonRejection::BytesRejection(_) => "The body is too large or broke off",
-                _ => "The body is not the JSON that this operation takes",
+                JsonRejection::BytesRejection(_) => "The request body is too large or incomplete",
+                _ => "Invalid JSON request body",
             };
             // serde's words name the field and the place; they never repeat a value that did not fail to parse, but
             // an unknown enum word or a mistyped number can be a secret in the wrong field.
@@ -106,8 +106,8 @@ fn field_of(text: &str) -> String {
         return inner[start..].split(" at line").next().unwrap_or_default().to_owned();
     }
     match inner.split_once(": ") {
-        Some((path, _)) if !path.is_empty() && !path.contains(' ') => format!("Look at `{path}`."),
-        _ => "See the OpenAPI document for what it takes.".to_owned(),
+        Some((path, _)) if !path.is_empty() && !path.contains(' ') => format!("Check the field `{path}`."),
+        _ => "See the OpenAPI document for the request schema.".to_owned(),
     }
 }
 
@@ -120,7 +120,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiProblem> {
         let read = Query::<T>::from_request_parts(parts, state).await;
         read.map(|Query(value)| Self(value))
-            .map_err(|_| Problem::new(ProblemKind::Invalid, "A query parameter cannot be read").into())
+            .map_err(|_| Problem::new(ProblemKind::Invalid, "Invalid query parameter").into())
     }
 }
 
@@ -132,8 +132,8 @@ impl<T: FromStr, S: Send + Sync> FromRequestParts<S> for Id<T> {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiProblem> {
         let text = Path::<String>::from_request_parts(parts, state).await;
-        let missing = |text: &dyn Display| Problem::new(ProblemKind::NotFound, format!("There is no {text}"));
-        let Path(text) = text.map_err(|_| missing(&"such object"))?;
+        let missing = |text: &dyn Display| Problem::new(ProblemKind::NotFound, format!("{text} not found"));
+        let Path(text) = text.map_err(|_| missing(&"Object"))?;
         text.parse().map(Self).map_err(|_| missing(&text.chars().take(60).collect::<String>()).into())
     }
 }
@@ -145,7 +145,7 @@ impl<A: FromStr, B: FromStr, S: Send + Sync> FromRequestParts<S> for Ids<A, B> {
     type Rejection = ApiProblem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiProblem> {
-        let missing = || Problem::new(ProblemKind::NotFound, "There is no such object");
+        let missing = || Problem::new(ProblemKind::NotFound, "Object not found");
         let Path((first, second)) =
             Path::<(String, String)>::from_request_parts(parts, state).await.map_err(|_| missing())?;
         match (first.parse(), second.parse()) {
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn a_rejected_body_names_the_place_and_never_a_value() {
         let text = "Failed to deserialize the JSON body into the target type: role: unknown variant `hunter2-secret`";
-        assert_eq!(field_of(text), "Look at `role`.");
+        assert_eq!(field_of(text), "Check the field `role`.");
         let text = "Failed to deserialize the JSON body into the target type: missing field `name` at line 1 column 2";
         assert_eq!(field_of(text), "missing field `name`");
         assert!(!field_of("something else `hunter2-secret`").contains("hunter2"));

@@ -28,13 +28,13 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ClustersQuery {
-    /// Words that must all be found in name, health, labels, versions, members, their URLs and hosts; `key=value` is a label, `key=`
-    /// any label of that key, and `-` before a word leaves out what has it. Without it all clusters.
+    /// Search terms. Each term must match the name, health, labels, versions, or a member's name, URL or host. `key=value`
+    /// matches a label, `key=` matches any label with that key, and a leading `-` excludes matches. Default: all clusters.
     #[serde(default)]
     pub filter: String,
 }
 
-/// All clusters, or those that a filter lets through.
+/// List clusters
 #[utoipa::path(get, path = "/api/v1/clusters", tag = "clusters", params(ClustersQuery),
     responses((status = 200, body = Vec<ClusterView>)))]
 pub async fn list_clusters(
@@ -51,7 +51,7 @@ async fn view(state: &AppState, caller: &Caller, id: ClusterId) -> Result<Cluste
     Ok(state.console.clusters.cluster(&permit).await?)
 }
 
-/// One cluster in full.
+/// Get a cluster
 #[utoipa::path(get, path = "/api/v1/clusters/{id}", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 200, body = ClusterView)))]
 pub async fn get_cluster(
@@ -62,22 +62,22 @@ pub async fn get_cluster(
     Ok(Json(view(&state, &caller, id).await?))
 }
 
-/// A cluster's health in brief, for monitoring.
+/// Summary of a cluster's health, for monitoring.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterStatus {
-    /// In words, with a level.
+    /// Health description and severity level.
     pub health: Health,
-    /// When it was taken.
+    /// Time of the observation.
     pub taken_at: Timestamp,
-    /// The leader.
+    /// ID of the leader.
     pub leader: Option<MemberId>,
-    /// Votes.
+    /// Voting members and failure tolerance.
     pub tolerance: Tolerance,
-    /// Alarms in etcd's words.
+    /// Active alarms, as named by etcd.
     pub alarms: Vec<String>,
 }
 
-/// A cluster's health in brief.
+/// Get the status of a cluster
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/status", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 200, body = ClusterStatus)))]
 pub async fn get_cluster_status(
@@ -91,7 +91,9 @@ pub async fn get_cluster_status(
     Ok(Json(ClusterStatus { health, taken_at, leader, tolerance, alarms }))
 }
 
-/// A cluster's members, silent ones too.
+/// List cluster members
+///
+/// Includes unreachable members.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/members", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 200, body = Vec<MemberView>)))]
 pub async fn list_cluster_members(
@@ -106,9 +108,9 @@ pub async fn list_cluster_members(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PageQuery {
-    /// The `seq` of the last event of the page before.
+    /// The `seq` of the last event on the previous page.
     pub before: Option<i64>,
-    /// How many; at most 200.
+    /// Page size, at most 200.
     #[serde(default = "page")]
     pub limit: u32,
 }
@@ -117,7 +119,9 @@ fn page() -> u32 {
     50
 }
 
-/// What happened to a cluster, newest first.
+/// List cluster events
+///
+/// Sorted newest first.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/events", tag = "clusters",
     params(("id" = ClusterId, Path), PageQuery), responses((status = 200, body = Vec<ClusterEvent>)))]
 pub async fn list_cluster_events(
@@ -131,7 +135,9 @@ pub async fn list_cluster_events(
     Ok(Json(state.console.clusters.cluster_events(&permit, query.before, limit).await?))
 }
 
-/// What lies on the hosts of a cluster's members, read now: files, differences from what is expected.
+/// Get member configurations
+///
+/// Reads each member's files from its host and reports drift from the expected configuration.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/configurations", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 200, body = Vec<MemberConfig>)))]
 pub async fn list_cluster_configurations(
@@ -147,12 +153,14 @@ pub async fn list_cluster_configurations(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SurvivorsQuery {
-    /// A snapshot of another cluster, or of none.
+    /// An additional snapshot to consider as a recovery source. It can belong to another cluster or to no cluster.
     pub snapshot: Option<SnapshotId>,
 }
 
-/// What is left of a cluster that lost its quorum: what the data of each member that is reached knows, read now, and what each way
-/// out would lose; the good snapshots of the cluster are ways, too. For whoever may rescue it.
+/// List quorum recovery options
+///
+/// Inspects the data of each reachable member of a cluster that has lost quorum, and reports the data loss of each recovery
+/// option. The cluster's valid snapshots are included as options. Requires permission to run a quorum recovery.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/survivors", tag = "clusters",
     params(("id" = ClusterId, Path), SurvivorsQuery), responses((status = 200, body = Survivors)))]
 pub async fn list_cluster_survivors(
@@ -166,7 +174,9 @@ pub async fn list_cluster_survivors(
     Ok(Json(state.console.operations.survivors(&permit, &id, query.snapshot.as_ref()).await?))
 }
 
-/// The Patroni scopes that keep their state in a cluster, asked now.
+/// List Patroni scopes
+///
+/// Queries the cluster for the Patroni scopes that store their state in it.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/patroni", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 200, body = Vec<PatroniScope>)))]
 pub async fn list_cluster_patroni_scopes(
@@ -182,11 +192,11 @@ pub async fn list_cluster_patroni_scopes(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct JournalQuery {
-    /// The member by name; all of them without it.
+    /// Member name. Default: all members.
     pub member: Option<String>,
-    /// The `cursor` of an earlier answer for that member: what came since then, in place of the last lines.
+    /// The member's `cursor` from an earlier response. Returns the lines after the cursor instead of the most recent lines.
     pub after: Option<String>,
-    /// How many of the last lines of each; at most 5000.
+    /// Number of most recent lines per member, at most 5000.
     #[serde(default = "lines")]
     pub lines: u32,
 }
@@ -195,7 +205,9 @@ fn lines() -> u32 {
     200
 }
 
-/// What the members of a cluster wrote to their hosts' journals, read now.
+/// Get member logs
+///
+/// Reads the systemd journal on each member's host.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/journals", tag = "clusters",
     params(("id" = ClusterId, Path), JournalQuery), responses((status = 200, body = Vec<MemberJournal>)))]
 pub async fn list_cluster_journals(
@@ -209,7 +221,9 @@ pub async fn list_cluster_journals(
     Ok(Json(journals))
 }
 
-/// Takes a cluster out of the console; its members go on.
+/// Remove a cluster from the console
+///
+/// The members keep running.
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 204)))]
 pub async fn forget_cluster(

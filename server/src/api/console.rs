@@ -17,15 +17,17 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-/// Where a copy goes.
+/// Destination of a console backup.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewConsoleBackup {
-    /// The vault; that of the schedule without it, and where there is none, the oldest.
+    /// Backup storage. Default: the storage of the schedule or, if there is none, the oldest storage.
     pub vault: Option<VaultId>,
 }
 
-/// When the console's database is copied, how its copies stand, and the newest ones.
+/// List console backups
+///
+/// Returns the backup schedule, the backup status and the most recent backups.
 #[utoipa::path(get, path = "/api/v1/console/backups", tag = "console", responses((status = 200, body = ConsoleBackups)))]
 pub async fn get_console_backups(
     State(state): State<AppState>,
@@ -35,7 +37,9 @@ pub async fn get_console_backups(
     Ok(Json(state.console.backups.console_backups(&permit).await?))
 }
 
-/// Copies the console's database now. The answer is there when the copy has ended; its `state` says whether it is good.
+/// Back up the console
+///
+/// Responds when the backup of the console's database has ended. Check `state` for the result.
 #[utoipa::path(post, path = "/api/v1/console/backups", tag = "console", request_body = NewConsoleBackup,
     responses((status = 201, body = ConsoleBackup)))]
 pub async fn back_up_console(
@@ -47,7 +51,7 @@ pub async fn back_up_console(
     Ok((StatusCode::CREATED, Json(state.console.backups.back_up_console(&permit, new.vault.as_ref()).await?)))
 }
 
-/// Says when the console's database is copied by itself.
+/// Set the console backup schedule
 #[utoipa::path(put, path = "/api/v1/console/backups/schedule", tag = "console", request_body = NewConsoleSchedule,
     responses((status = 200, body = ConsoleSchedule)))]
 pub async fn set_console_schedule(

@@ -15,32 +15,34 @@ use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What a cluster wants from its clients. No `Debug`.
+/// Client credentials for a cluster.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Credentials {
-    /// PEM: the certificates of the authorities that signed the members' certificates.
+    /// CA certificates that signed the members' certificates (PEM).
     pub ca: Option<String>,
-    /// PEM: the client certificate, with its chain.
+    /// Client certificate and its chain (PEM).
     pub certificate: Option<String>,
-    /// PEM: its private key.
+    /// Private key of the client certificate (PEM).
     #[schema(value_type = Option<String>, format = Password)]
     pub key: Option<SecretString>,
     /// Name of an etcd user.
     pub user: Option<String>,
-    /// Its password.
+    /// Password of the etcd user.
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<SecretString>,
 }
 
-/// Where they are kept.
+/// Reference to stored credentials.
 #[derive(Serialize, ToSchema)]
 pub struct KeptCredentials {
-    /// For `access` of the kind `adopt_cluster`; forgotten after a day without a cluster.
+    /// Pass this ID as `access` to `adopt_cluster`. Credentials that no cluster uses are deleted after one day.
     pub id: SecretId,
 }
 
-/// Seals certificates and a login for a cluster that is to be adopted.
+/// Store cluster credentials
+///
+/// Encrypts and stores the certificates and etcd login for a cluster that you want to adopt.
 #[utoipa::path(post, path = "/api/v1/credentials", tag = "clusters", request_body = Credentials,
     responses((status = 201, body = KeptCredentials)))]
 pub async fn keep_credentials(

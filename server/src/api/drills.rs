@@ -23,13 +23,15 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DrillsQuery {
-    /// Of snapshots of this cluster; of all without it.
+    /// Return only drills of this cluster's snapshots.
     pub cluster: Option<ClusterId>,
 }
 
-/// Begins to try out whether a snapshot comes back: it is restored into a throw-away etcd on the console's machine, or on a host that is
-/// trusted, reached, free of operations and has two and a half times the database free on its disk; its keys are compared with what they
-/// were.
+/// Start a restore drill
+///
+/// Restores the snapshot into a temporary etcd and compares the restored keys with the originals. The drill runs on the
+/// console's machine or on a host. The host must be trusted and reachable, have no running operation, and have free disk
+/// space of 2.5 times the database size.
 #[utoipa::path(post, path = "/api/v1/snapshots/{id}/drills", tag = "snapshots", params(("id" = SnapshotId, Path)),
     request_body = NewDrill, responses((status = 202, body = Drill)))]
 pub async fn start_drill(
@@ -42,7 +44,9 @@ pub async fn start_drill(
     Ok((StatusCode::ACCEPTED, Json(state.console.backups.drill(&permit, &id, &wanted).await?)))
 }
 
-/// The newest 200 drills, newest first.
+/// List restore drills
+///
+/// Returns the 200 most recent drills, newest first.
 #[utoipa::path(get, path = "/api/v1/drills", tag = "snapshots", params(DrillsQuery),
     responses((status = 200, body = Vec<Drill>)))]
 pub async fn list_drills(
@@ -54,7 +58,9 @@ pub async fn list_drills(
     Ok(Json(state.console.backups.drills(&permit, query.cluster.as_ref()).await?))
 }
 
-/// One drill; `ended_at` says whether it has ended, `problem` whether it went well.
+/// Get a restore drill
+///
+/// `ended_at` is set when the drill has ended. `problem` reports a failure.
 #[utoipa::path(get, path = "/api/v1/drills/{id}", tag = "snapshots", params(("id" = DrillId, Path)),
     responses((status = 200, body = Drill)))]
 pub async fn get_drill(
@@ -66,7 +72,10 @@ pub async fn get_drill(
     Ok(Json(state.console.backups.drill_of(&permit, &id).await?))
 }
 
-/// Ends a drill that runs or waits for its turn, and removes what is there of it; its row stays, and says nothing about the snapshot.
+/// Cancel a restore drill
+///
+/// Stops a running or queued drill and removes its temporary data. The drill record is kept but does not affect the
+/// snapshot's status.
 #[utoipa::path(post, path = "/api/v1/drills/{id}/cancel", tag = "snapshots", params(("id" = DrillId, Path)),
     responses((status = 204)))]
 pub async fn cancel_drill(

@@ -22,7 +22,7 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct TrendQuery {
-    /// Seconds of a step: a multiple of ten, at most half an hour.
+    /// Step size in seconds: a multiple of 10, at most 1800.
     #[serde(default = "step")]
     pub step: u32,
 }
@@ -31,7 +31,9 @@ fn step() -> u32 {
     10
 }
 
-/// The last hour of a cluster in numbers, from memory. Latencies are gathered only while somebody looks.
+/// Get cluster metrics for the last hour
+///
+/// The metrics are kept in memory. Latencies are collected only while the cluster is being viewed.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/trend", tag = "clusters", params(("id" = ClusterId, Path), TrendQuery),
     responses((status = 200, body = Trend)))]
 pub async fn get_cluster_trend(
@@ -44,7 +46,9 @@ pub async fn get_cluster_trend(
     Ok(Json(state.console.clusters.trend(&permit, query.step).await?))
 }
 
-/// Replaces a cluster's labels, each as `key=value`; answers them as they are kept.
+/// Replace cluster labels
+///
+/// Each label has the form `key=value`. Returns the stored labels.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/labels", tag = "clusters", params(("id" = ClusterId, Path)),
     request_body = Vec<String>, responses((status = 200, body = Vec<String>)))]
 pub async fn set_cluster_labels(
@@ -57,7 +61,9 @@ pub async fn set_cluster_labels(
     Ok(Json(state.console.clusters.set_labels(&permit, &labels).await?))
 }
 
-/// Puts a cluster under maintenance: its alarms are silenced, and nobody else starts operations on it until it ends.
+/// Start a maintenance window
+///
+/// Until the window ends, the cluster's alarms are silenced and other users cannot start operations on it.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/maintenance", tag = "clusters", params(("id" = ClusterId, Path)),
     request_body = NewMaintenance, responses((status = 200, body = Maintenance)))]
 pub async fn set_cluster_maintenance(
@@ -70,7 +76,7 @@ pub async fn set_cluster_maintenance(
     Ok(Json(state.console.clusters.set_maintenance(&permit, new).await?))
 }
 
-/// Ends a cluster's maintenance before its time.
+/// End a maintenance window early
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}/maintenance", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 204)))]
 pub async fn end_cluster_maintenance(
@@ -83,14 +89,16 @@ pub async fn end_cluster_maintenance(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// The filters that the caller keeps.
+/// List your saved filters
 #[utoipa::path(get, path = "/api/v1/filters", tag = "clusters", responses((status = 200, body = Vec<SavedFilter>)))]
 pub async fn list_filters(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<SavedFilter>>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
     Ok(Json(state.console.clusters.saved_filters(&permit).await?))
 }
 
-/// Keeps a filter for the caller, in place of one of its name; answers all of them.
+/// Save a filter
+///
+/// Replaces your filter of the same name, if any. Returns all your saved filters.
 #[utoipa::path(put, path = "/api/v1/filters", tag = "clusters", request_body = SavedFilter,
     responses((status = 200, body = Vec<SavedFilter>)))]
 pub async fn save_filter(
@@ -106,11 +114,13 @@ pub async fn save_filter(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct FilterQuery {
-    /// Its name, whatever the case.
+    /// Filter name (case-insensitive).
     pub name: String,
 }
 
-/// Drops a filter of the caller; answers those that are left.
+/// Delete a saved filter
+///
+/// Returns your remaining filters.
 #[utoipa::path(delete, path = "/api/v1/filters", tag = "clusters", params(FilterQuery),
     responses((status = 200, body = Vec<SavedFilter>)))]
 pub async fn delete_filter(

@@ -17,14 +17,18 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// All authorities, with the hosts that are trusted by them.
+/// List SSH host CAs
+///
+/// Includes the hosts that are trusted through each certificate authority (CA).
 #[utoipa::path(get, path = "/api/v1/host-cas", tag = "hosts", responses((status = 200, body = Vec<HostCa>)))]
 pub async fn list_host_cas(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<HostCa>>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
     Ok(Json(state.console.hosts.host_cas(&permit).await?))
 }
 
-/// Trusts an authority: hosts whose certificate it signed are trusted from then on, without anybody comparing keys.
+/// Add an SSH host CA
+///
+/// Hosts with a certificate signed by this CA are trusted without manual host key verification.
 #[utoipa::path(post, path = "/api/v1/host-cas", tag = "hosts", request_body = NewHostCa,
     responses((status = 201, body = HostCa)))]
 pub async fn add_host_ca(
@@ -40,12 +44,13 @@ pub async fn add_host_ca(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveHostCa {
-    /// They wait for a person again, and nothing is sent to them until then. Without it an authority that hosts are trusted by stays.
+    /// Also revoke trust in the hosts that are trusted through this CA. Nothing is sent to those hosts until a user trusts
+    /// them again. Without this parameter, a CA that is in use is not removed.
     #[serde(default)]
     pub distrust: bool,
 }
 
-/// Trusts an authority no more.
+/// Remove an SSH host CA
 #[utoipa::path(delete, path = "/api/v1/host-cas/{id}", tag = "hosts", params(("id" = HostCaId, Path), RemoveHostCa),
     responses((status = 204)))]
 pub async fn remove_host_ca(
@@ -59,7 +64,9 @@ pub async fn remove_host_ca(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Holds the hosts that wait for trust against lines of a known_hosts file: those that show a key that the lines name for them are trusted.
+/// Trust hosts from known_hosts lines
+///
+/// Each host that is not yet trusted becomes trusted if its host key matches its entry in the lines.
 #[utoipa::path(post, path = "/api/v1/hosts/known-hosts", tag = "hosts", request_body = KnownHostsLines,
     responses((status = 200, body = LinesTaken)))]
 pub async fn paste_known_hosts(

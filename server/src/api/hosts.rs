@@ -26,25 +26,25 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddHosts {
-    /// The hosts.
+    /// The hosts to add.
     pub hosts: Vec<NewHost>,
-    /// Lines of a known_hosts file: a host that shows a key that they name for it is trusted at once.
+    /// Lines from a known_hosts file. A host whose key matches its entry is trusted immediately.
     #[serde(default)]
     pub known_hosts: String,
-    /// Whether the authorities of `@cert-authority` lines among them are trusted from now on.
+    /// Whether to also trust the CAs in `@cert-authority` lines.
     #[serde(default)]
     pub host_cas: bool,
 }
 
-/// The fingerprints a person compared.
+/// Host key fingerprints that you have verified.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TrustHost {
-    /// `SHA256:…` of the keys to pin.
+    /// Fingerprints (`SHA256:…`) of the host keys to pin.
     pub fingerprints: Vec<String>,
 }
 
-/// Where and how a host is reached from now on.
+/// New connection settings for a host.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EditHost {
@@ -52,38 +52,38 @@ pub struct EditHost {
     pub name: String,
     /// `user@address:port`.
     pub target: String,
-    /// The registered host that it is reached through; directly if left out.
+    /// Registered host to use as the jump host. Default: connect directly.
     #[serde(default)]
     pub jump: Option<HostId>,
-    /// The key that its login is entered with; the console's own if left out.
+    /// SSH key to log in with. Default: the console's key.
     #[serde(default)]
     pub key: Option<SshKeyId>,
-    /// How root is reached.
+    /// Privilege escalation method.
     pub elevation: Elevation,
 }
 
-/// A password for sudo. No `Debug`.
+/// The sudo password of a host.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SudoPassword {
-    /// The password; null forgets the one that is kept.
+    /// The password, or null to delete the stored password.
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<SecretString>,
 }
 
-/// The password of a host's login. No `Debug`.
+/// The password of a host's SSH user.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginPassword {
-    /// Used once, and not kept.
+    /// Used once and not stored.
     #[schema(value_type = String, format = Password)]
     pub password: SecretString,
 }
 
-/// What became of the console's key.
+/// Result of installing the console's SSH key.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct PlacedKey {
-    /// Whether it was added or was there already.
+    /// Whether the key was added or already present.
     pub placed: KeyPlaced,
 }
 
@@ -91,14 +91,14 @@ pub struct PlacedKey {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct HostsQuery {
-    /// Words that must all be found in name, labels, way in, system and addresses, or are `free` or `ready`; `key=value` is a label,
-    /// `key=` any label of that key, `check=clock` a check that is not passed, and `-` before a word leaves out what has it. Without it
-    /// all hosts.
+    /// Search terms. Each term must match the name, labels, SSH connection, operating system or addresses, or be `free` or
+    /// `ready`. `key=value` matches a label, `key=` matches any label with that key, `check=clock` matches hosts that do
+    /// not pass that check, and a leading `-` excludes matches. Default: all hosts.
     #[serde(default)]
     pub filter: String,
 }
 
-/// All hosts, or those that a filter lets through.
+/// List hosts
 #[utoipa::path(get, path = "/api/v1/hosts", tag = "hosts", params(HostsQuery),
     responses((status = 200, body = Vec<HostSummary>)))]
 pub async fn list_hosts(
@@ -110,8 +110,11 @@ pub async fn list_hosts(
     Ok(Json(state.console.hosts.filtered_hosts(&permit, &query.filter).await?))
 }
 
-/// Registers hosts; their keys are fetched in the background.
-#[utoipa::path(post, path = "/api/v1/hosts", tag = "hosts", request_body = AddHosts,
+/// Add hosts
+///
+/// Host keys are fetched in the background.
+#[utoipa::path(post, path = "/api/v1/hosts", tag = "hosts",
+    request_body(content = AddHosts, example = json!({"hosts": [{"target": "ops@10.0.0.11:22", "name": "db1"}]})),
     responses((status = 201, body = Vec<HostSummary>)))]
 pub async fn add_hosts(
     State(state): State<AppState>,
@@ -123,7 +126,7 @@ pub async fn add_hosts(
     Ok((StatusCode::CREATED, Json(state.console.hosts.add_hosts(&permit, request.hosts, None, &lines).await?)))
 }
 
-/// One host with its facts.
+/// Get a host and its facts
 #[utoipa::path(get, path = "/api/v1/hosts/{id}", tag = "hosts", params(("id" = HostId, Path)),
     responses((status = 200, body = HostSummary)))]
 pub async fn get_host(
@@ -135,7 +138,7 @@ pub async fn get_host(
     Ok(Json(state.console.hosts.host(&permit, &id).await?))
 }
 
-/// Changes where and how a host is reached.
+/// Update the connection settings of a host
 #[utoipa::path(put, path = "/api/v1/hosts/{id}", tag = "hosts", params(("id" = HostId, Path)),
     request_body = EditHost, responses((status = 200, body = HostSummary)))]
 pub async fn edit_host(
@@ -152,7 +155,9 @@ pub async fn edit_host(
     Ok(Json(state.console.hosts.host(&permit, &id).await?))
 }
 
-/// Replaces a host's labels, each as `key=value`; answers them as they are kept.
+/// Replace host labels
+///
+/// Each label has the form `key=value`. Returns the stored labels.
 #[utoipa::path(put, path = "/api/v1/hosts/{id}/labels", tag = "hosts", params(("id" = HostId, Path)),
     request_body = Vec<String>, responses((status = 200, body = Vec<String>)))]
 pub async fn set_host_labels(
@@ -169,9 +174,9 @@ pub async fn set_host_labels(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct HistoryQuery {
-    /// The `mark` of the last event of the page before.
+    /// The `mark` of the last event on the previous page.
     pub before: Option<String>,
-    /// How many; at most 200.
+    /// Page size, at most 200.
     #[serde(default = "page")]
     pub limit: u32,
 }
@@ -180,7 +185,9 @@ fn page() -> u32 {
     50
 }
 
-/// What happened to a host, and the operations that worked on it, newest first.
+/// List host events
+///
+/// Includes the operations that ran on the host. Sorted newest first.
 #[utoipa::path(get, path = "/api/v1/hosts/{id}/events", tag = "hosts", params(("id" = HostId, Path), HistoryQuery),
     responses((status = 200, body = Vec<HostEvent>)))]
 pub async fn list_host_events(
@@ -193,7 +200,9 @@ pub async fn list_host_events(
     Ok(Json(state.console.hosts.host_events(&permit, &id, query.before.as_deref(), query.limit).await?))
 }
 
-/// Takes a host out of the console; the host is not touched.
+/// Remove a host from the console
+///
+/// Nothing is changed on the host.
 #[utoipa::path(delete, path = "/api/v1/hosts/{id}", tag = "hosts", params(("id" = HostId, Path)),
     responses((status = 204)))]
 pub async fn forget_host(
@@ -206,7 +215,7 @@ pub async fn forget_host(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Asks a host for its SSH keys again.
+/// Fetch the host keys again
 #[utoipa::path(post, path = "/api/v1/hosts/{id}/keys", tag = "hosts", params(("id" = HostId, Path)),
     responses((status = 200, body = HostSummary)))]
 pub async fn fetch_host_keys(
@@ -220,7 +229,9 @@ pub async fn fetch_host_keys(
     Ok(Json(state.console.hosts.host(&permit, &id).await?))
 }
 
-/// Pins the keys with these fingerprints; compare them with what the host itself shows first.
+/// Trust a host
+///
+/// Pins the host keys with the given fingerprints. Verify the fingerprints on the host first.
 #[utoipa::path(post, path = "/api/v1/hosts/{id}/trust", tag = "hosts", params(("id" = HostId, Path)),
     request_body = TrustHost, responses((status = 200, body = HostSummary)))]
 pub async fn trust_host(
@@ -235,7 +246,9 @@ pub async fn trust_host(
     Ok(Json(state.console.hosts.host(&permit, &id).await?))
 }
 
-/// Gathers a host's facts anew and answers them.
+/// Refresh host facts
+///
+/// Returns the host with its new facts.
 #[utoipa::path(post, path = "/api/v1/hosts/{id}/facts", tag = "hosts", params(("id" = HostId, Path)),
     responses((status = 200, body = HostSummary)))]
 pub async fn check_host(
@@ -247,7 +260,7 @@ pub async fn check_host(
     Ok(Json(state.console.hosts.check_host(&permit, &id).await?))
 }
 
-/// The verdict on a host's facts.
+/// List host check results
 #[utoipa::path(get, path = "/api/v1/hosts/{id}/checks", tag = "hosts", params(("id" = HostId, Path)),
     responses((status = 200, body = Vec<Check>)))]
 pub async fn list_host_checks(
@@ -259,7 +272,9 @@ pub async fn list_host_checks(
     Ok(Json(state.console.hosts.host_checks(&permit, &id).await?))
 }
 
-/// What is still to be done on a host once it is back; the plan of `finish_removal` does one now.
+/// List pending host tasks
+///
+/// These tasks are waiting for the host to become reachable again. To run a task now, plan a `finish_removal` operation.
 #[utoipa::path(get, path = "/api/v1/hosts/{id}/tasks", tag = "hosts", params(("id" = HostId, Path)),
     responses((status = 200, body = Vec<HostTask>)))]
 pub async fn list_host_tasks(
@@ -271,7 +286,9 @@ pub async fn list_host_tasks(
     Ok(Json(state.console.operations.host_tasks(&permit, &id).await?))
 }
 
-/// Drops a task, so that nobody does it; the host is not touched.
+/// Discard a pending host task
+///
+/// The task will not run. Nothing is changed on the host.
 #[utoipa::path(delete, path = "/api/v1/hosts/{id}/tasks/{task}", tag = "hosts",
     params(("id" = HostId, Path), ("task" = HostTaskId, Path)), responses((status = 204)))]
 pub async fn forget_host_task(
@@ -284,7 +301,9 @@ pub async fn forget_host_task(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Keeps (sealed) or forgets a host's sudo password.
+/// Set or delete the sudo password of a host
+///
+/// The password is stored encrypted.
 #[utoipa::path(put, path = "/api/v1/hosts/{id}/sudo-password", tag = "hosts", params(("id" = HostId, Path)),
     request_body = SudoPassword, responses((status = 204)))]
 pub async fn set_sudo_password(
@@ -298,7 +317,9 @@ pub async fn set_sudo_password(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Logs in to a trusted host with a password, once, and puts the console's public key into the login's authorized_keys.
+/// Install the console's SSH key on a host
+///
+/// Logs in to a trusted host once with a password and adds the console's public key to the user's authorized_keys.
 #[utoipa::path(post, path = "/api/v1/hosts/{id}/authorized-key", tag = "hosts", params(("id" = HostId, Path)),
     request_body = LoginPassword, responses((status = 200, body = PlacedKey)))]
 pub async fn place_ssh_key(
@@ -312,7 +333,9 @@ pub async fn place_ssh_key(
     Ok(Json(PlacedKey { placed }))
 }
 
-/// The console's own public SSH key, with a shell line that installs it.
+/// Get the console's public SSH key
+///
+/// Includes a shell command that installs the key.
 #[utoipa::path(get, path = "/api/v1/ssh-key", tag = "hosts", responses((status = 200, body = ConsoleKey)))]
 pub async fn get_ssh_key(State(state): State<AppState>, caller: Caller) -> Result<Json<ConsoleKey>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;

@@ -32,7 +32,7 @@ impl Idempotency {
     /// `Invalid` for a key that is empty or longer than 200 characters.
     pub async fn hold(&self, actor: &str, key: &str, now: Timestamp) -> Result<OwnedMutexGuard<Slot>, Problem> {
         if key.is_empty() || key.len() > 200 {
-            return Err(Problem::new(ProblemKind::Invalid, "An Idempotency-Key has 1 to 200 characters"));
+            return Err(Problem::new(ProblemKind::Invalid, "Idempotency-Key must be 1 to 200 characters long"));
         }
         let slot = {
             let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -32,30 +32,30 @@ use utoipa::IntoParams;
 /// # Errors
 /// `Invalid` at `field`, with the place of the backslash that begins nothing.
 pub(super) fn written(field: &str, text: &str) -> Result<Key, Problem> {
-    text.parse().map_err(|bad| Problem::field(field, format!("This is no key: {bad}")))
+    text.parse().map_err(|bad| Problem::field(field, format!("Invalid key: {bad}")))
 }
 
 /// Which page of keys.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PageQuery {
-    /// Keys below this; all without it.
+    /// Key prefix. Default: all keys.
     #[serde(default)]
     #[param(value_type = Option<Key>)]
     pub prefix: String,
-    /// What separates folders, `/` as a rule; a flat list without it.
+    /// Folder separator, usually `/`. Omit it for a flat list.
     #[serde(default)]
     #[param(value_type = Option<Key>)]
     pub separator: String,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     #[param(value_type = Option<Key>)]
     pub after: Option<String>,
-    /// The `revision` of the first page, so that pages belong together; of use where `source` is `etcd`.
+    /// The `revision` of the first page, for consistent pagination. Applies when `source` is `etcd`.
     pub revision: Option<Wide>,
-    /// How many; at most 1000.
+    /// Page size, at most 1000.
     #[serde(default = "page")]
     pub limit: u32,
-    /// From the last name to the first; only from the index.
+    /// Sort by name in descending order. Requires the key index.
     #[serde(default)]
     pub descending: bool,
 }
@@ -78,7 +78,9 @@ impl PageQuery {
     }
 }
 
-/// Keys and folders by name, without values.
+/// List keys and folders
+///
+/// Sorted by name. Values are not included.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys", tag = "keys", params(("id" = ClusterId, Path), PageQuery),
     responses((status = 200, body = KeyPage)))]
 pub async fn list_keys(
@@ -91,7 +93,9 @@ pub async fn list_keys(
     Ok(Json(state.console.keys.keys_page(&permit, &query.read()?).await?))
 }
 
-/// How far the console's index of a cluster's keys is. Asking starts it, and keeps it from being dropped.
+/// Get the status of the key index
+///
+/// The request starts indexing if needed and resets the idle timeout of the index.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/index", tag = "keys", params(("id" = ClusterId, Path)),
     responses((status = 200, body = IndexState)))]
 pub async fn get_key_index(
@@ -103,7 +107,9 @@ pub async fn get_key_index(
     Ok(Json(state.console.keys.key_index(&permit).await?))
 }
 
-/// What is masked, what the audit trail says of keys, and how long changes can be taken back.
+/// Get key settings
+///
+/// The settings control value masking, what the audit log records about keys, and how long changes can be undone.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/settings", tag = "keys", params(("id" = ClusterId, Path)),
     responses((status = 200, body = KeySettings)))]
 pub async fn get_key_settings(
@@ -115,7 +121,7 @@ pub async fn get_key_settings(
     Ok(Json(state.console.keys.key_settings(&permit).await?))
 }
 
-/// Replaces these settings.
+/// Replace key settings
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/keys/settings", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = KeySettings, responses((status = 204)))]
 pub async fn set_key_settings(

@@ -17,32 +17,35 @@ use quorate_domain::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Which hosts get which labels. At least one of `hosts` and `filter` says which; with both, it is those of `hosts` that pass.
+/// Label changes for multiple hosts. Specify `hosts`, `filter` or both. With both, only the listed hosts that match the
+/// filter are changed.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LabelHosts {
-    /// These hosts.
+    /// Host IDs.
     #[serde(default)]
     pub hosts: Option<Vec<HostId>>,
-    /// Those that this filter lets through, as at `GET /hosts`; all of them where it is empty.
+    /// Host filter, as in `GET /hosts`. An empty filter matches all hosts.
     #[serde(default)]
     pub filter: Option<String>,
-    /// Labels as `key=value`, in place of what a host has for that key.
+    /// Labels to set, as `key=value`. Replaces an existing label with the same key.
     #[serde(default)]
     pub set: Vec<String>,
-    /// Keys whose labels are taken away.
+    /// Keys of the labels to remove.
     #[serde(default)]
     pub drop: Vec<String>,
 }
 
-/// What became of it.
+/// Result of a label change.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct LabelledHosts {
-    /// How many hosts have other labels than before.
+    /// Number of hosts whose labels changed.
     pub changed: u32,
 }
 
-/// Labels many hosts; all of those that are meant, or none.
+/// Label multiple hosts
+///
+/// The change is atomic: it applies to all selected hosts or to none.
 #[utoipa::path(post, path = "/api/v1/hosts/labels", tag = "hosts", request_body = LabelHosts,
     responses((status = 200, body = LabelledHosts)))]
 pub async fn label_hosts(
@@ -53,14 +56,16 @@ pub async fn label_hosts(
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
     let LabelHosts { hosts, filter, set, drop } = request;
     if hosts.is_none() && filter.is_none() {
-        return Err(Problem::field("filter", "Say which hosts: give hosts, or a filter").into());
+        return Err(Problem::field("filter", "Specify hosts or a filter").into());
     }
     let changed = state.console.hosts.label_hosts(&permit, &HostsWanted { hosts, filter }, &set, &drop).await?;
     Ok(Json(LabelledHosts { changed }))
 }
 
-/// Begins to gather facts of many hosts anew, sixteen at a time: all of them for `{}`. A look that goes on takes in what is wanted.
-/// `GET` says how far it is, and each host's row what it came to.
+/// Start a bulk host check
+///
+/// Refreshes the facts of 16 hosts at a time. Send `{}` to check all hosts. If a bulk check is already running, the hosts
+/// are added to it. `GET` returns the progress, and each host shows its own result.
 #[utoipa::path(post, path = "/api/v1/hosts/checks", tag = "hosts", request_body = HostsWanted,
     responses((status = 202, body = HostSweep)))]
 pub async fn check_hosts(
@@ -72,14 +77,18 @@ pub async fn check_hosts(
     Ok((StatusCode::ACCEPTED, Json(state.console.hosts.check_many_hosts(&permit, &wanted).await?)))
 }
 
-/// How far the look at many hosts is, or what the last one since the console started came to.
+/// Get the status of the bulk host check
+///
+/// Returns the progress of the running check, or the result of the last check since the console started.
 #[utoipa::path(get, path = "/api/v1/hosts/checks", tag = "hosts", responses((status = 200, body = HostSweep)))]
 pub async fn get_host_sweep(State(state): State<AppState>, caller: Caller) -> Result<Json<HostSweep>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
     Ok(Json(state.console.hosts.host_sweep(&permit)?))
 }
 
-/// Ends the look at many hosts: no other host is asked. Nothing happens where none goes on.
+/// Cancel the bulk host check
+///
+/// No further hosts are checked. Has no effect if no bulk check is running.
 #[utoipa::path(delete, path = "/api/v1/hosts/checks", tag = "hosts", responses((status = 200, body = HostSweep)))]
 pub async fn cancel_host_sweep(State(state): State<AppState>, caller: Caller) -> Result<Json<HostSweep>, ApiProblem> {
     let permit = caller.permit::<act::CheckHosts>(&state.console).await?;

@@ -15,25 +15,27 @@ use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-/// Settings with the secret. No `Debug`.
+/// Single sign-on settings and client secret.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GivenOidc {
-    /// The settings, whole.
+    /// The complete settings.
     pub settings: OidcSettings,
-    /// The client's secret; stays as it is without it (for the same issuer only), and is forgotten if empty.
+    /// The client secret. Omit it to keep the stored secret (same issuer only). An empty string deletes it.
     #[schema(value_type = Option<String>, format = Password)]
     pub client_secret: Option<SecretString>,
 }
 
-/// The settings of single sign-on.
+/// Get single sign-on settings
 #[utoipa::path(get, path = "/api/v1/single-sign-on", tag = "users", responses((status = 200, body = Oidc)))]
 pub async fn get_single_sign_on(State(state): State<AppState>, caller: Caller) -> Result<Json<Oidc>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
     Ok(Json(state.console.auth.oidc(&permit).await?))
 }
 
-/// Changes them. It takes a token with the scope `destructive`: whoever says which provider counts could be anybody.
+/// Update single sign-on settings
+///
+/// Requires a token with the `destructive` scope, because control of the identity provider allows logging in as any user.
 #[utoipa::path(put, path = "/api/v1/single-sign-on", tag = "users", request_body = GivenOidc,
     responses((status = 204)))]
 pub async fn set_single_sign_on(
@@ -46,7 +48,9 @@ pub async fn set_single_sign_on(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Asks a provider whether a login with these settings could work; changes nothing.
+/// Test single sign-on settings
+///
+/// Checks the settings against the identity provider. Nothing is changed.
 #[utoipa::path(post, path = "/api/v1/single-sign-on/try", tag = "users", request_body = GivenOidc,
     responses((status = 200, body = OidcTried)))]
 pub async fn try_single_sign_on(

@@ -18,8 +18,11 @@ use quorate_domain::{
     snapshots::{OpenedSnapshot, TakeKeys},
 };
 
-/// Opens a snapshot. Ask for it until its `phase` is `open`; then read its keys below `/clusters/{id}/keys` with its own `id`, and
-/// compare them with `/clusters/{id}/keys/compare`. It is closed ten minutes after the last request about it.
+/// Open a snapshot for browsing
+///
+/// Poll the opened snapshot until its `phase` is `open`. Then use its `id` as the cluster ID to read keys with
+/// `/clusters/{id}/keys` and compare them with `/clusters/{id}/keys/compare`. The snapshot is closed ten minutes after the
+/// last request for it.
 #[utoipa::path(post, path = "/api/v1/snapshots/{id}/open", tag = "snapshots", params(("id" = SnapshotId, Path)),
     responses((status = 202, body = OpenedSnapshot)))]
 pub async fn open_snapshot(
@@ -31,7 +34,9 @@ pub async fn open_snapshot(
     Ok((StatusCode::ACCEPTED, Json(state.console.keys.open_snapshot(&permit, &id).await?)))
 }
 
-/// What is open or being opened.
+/// List opened snapshots
+///
+/// Includes snapshots that are still being opened.
 #[utoipa::path(get, path = "/api/v1/opened-snapshots", tag = "snapshots",
     responses((status = 200, body = Vec<OpenedSnapshot>)))]
 pub async fn list_opened_snapshots(
@@ -42,7 +47,9 @@ pub async fn list_opened_snapshots(
     Ok(Json(state.console.keys.opened_snapshots(&permit).await?))
 }
 
-/// How far one is; asking keeps it open.
+/// Get the status of an opened snapshot
+///
+/// The request resets the idle timeout.
 #[utoipa::path(get, path = "/api/v1/opened-snapshots/{id}", tag = "snapshots", params(("id" = ClusterId, Path)),
     responses((status = 200, body = OpenedSnapshot)))]
 pub async fn get_opened_snapshot(
@@ -54,7 +61,7 @@ pub async fn get_opened_snapshot(
     Ok(Json(state.console.keys.opened_snapshot(&permit, &id).await?))
 }
 
-/// Closes one.
+/// Close an opened snapshot
 #[utoipa::path(delete, path = "/api/v1/opened-snapshots/{id}", tag = "snapshots", params(("id" = ClusterId, Path)),
     responses((status = 204)))]
 pub async fn close_snapshot(
@@ -67,8 +74,10 @@ pub async fn close_snapshot(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Keeps a key of an opened snapshot, or all keys below a prefix, as a file of keys of a cluster: preview it there, and start
-/// `import_keys` with it.
+/// Save keys from an opened snapshot to a key file
+///
+/// Saves one key, or all keys under a prefix, as a key file of a cluster. Preview the file there and import it with an
+/// `import_keys` operation.
 #[utoipa::path(post, path = "/api/v1/opened-snapshots/{id}/key-files", tag = "snapshots",
     params(("id" = ClusterId, Path)), request_body = TakeKeys, responses((status = 201, body = KeyFile)))]
 pub async fn take_keys_of_snapshot(

@@ -28,11 +28,11 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ListQuery {
-    /// Those of one cluster only.
+    /// Return only operations on this cluster.
     pub cluster: Option<ClusterId>,
-    /// The id of the last operation of the page before.
+    /// ID of the last operation on the previous page.
     pub before: Option<OperationId>,
-    /// How many; at most 200.
+    /// Page size, at most 200.
     #[serde(default = "page")]
     pub limit: u32,
 }
@@ -41,7 +41,9 @@ fn page() -> u32 {
     100
 }
 
-/// Operations, newest first.
+/// List operations
+///
+/// Sorted newest first.
 #[utoipa::path(get, path = "/api/v1/operations", tag = "operations", params(ListQuery),
     responses((status = 200, body = Vec<OperationSummary>)))]
 pub async fn list_operations(
@@ -53,12 +55,22 @@ pub async fn list_operations(
     Ok(Json(state.console.operations.operations(&permit, query.cluster, query.before, query.limit).await?))
 }
 
-/// Starts a reviewed plan. 409 with the plan as it is now when the facts moved since. Where the plan says `second_person`, send a
-/// `reason`: nothing runs then, and the answer is a request that somebody else approves.
-#[utoipa::path(post, path = "/api/v1/operations", tag = "operations", request_body = StartRequest,
-    params(("Idempotency-Key" = Option<String>, Header, description = "A repeat with the same key and body answers what the first one did.")),
+/// Start an operation
+///
+/// Send the `kind`, `params` and `digest` of a reviewed plan. Returns 409 with the current plan if the plan has changed. If
+/// the plan has `second_person` set, include a `reason`. The request then creates an approval request, and nothing runs
+/// until another user approves it.
+#[utoipa::path(post, path = "/api/v1/operations", tag = "operations",
+    request_body(content = StartRequest, example = json!({
+        "kind": "adopt_cluster",
+        "params": {"name": "billing", "endpoint": "http://10.0.0.11:2379"},
+        "digest": "3b7e1c9a54d2f8066a1e47c0b9d35f28e4a6017c8d92b5f3a0c4e7196d8b2f51"
+    })),
+    params(("Idempotency-Key" = Option<String>, Header,
+        description = "A repeated request with the same key and body returns the original response.")),
     responses(
-        (status = 202, body = StartOutcome, headers(("Location" = String, description = "The operation, or the request for approval."))),
+        (status = 202, body = StartOutcome, headers(("Location" = String,
+            description = "URL of the operation or the approval request."))),
         (status = 409, body = ProblemBody, content_type = "application/problem+json"),
     ))]
 pub async fn start_operation(
@@ -68,7 +80,7 @@ pub async fn start_operation(
     Body(request): Body<StartRequest>,
 ) -> Result<Response, ApiProblem> {
     let Some(key) = headers.get("idempotency-key") else { return Ok(start(&state, &caller, request).await?.1) };
-    let unreadable = || Problem::new(ProblemKind::Invalid, "The Idempotency-Key is not plain text");
+    let unreadable = || Problem::new(ProblemKind::Invalid, "Idempotency-Key must contain only printable ASCII characters");
     let key = key.to_str().map_err(|_| unreadable())?;
     let text = serde_json::to_vec(&request).map_err(|_| unreadable())?;
     let print = Sha256::digest(&text).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -112,7 +124,7 @@ fn requested(request: ApprovalId) -> Response {
     (StatusCode::ACCEPTED, location, Json(StartOutcome::Requested { request })).into_response()
 }
 
-/// One operation in full.
+/// Get an operation
 #[utoipa::path(get, path = "/api/v1/operations/{id}", tag = "operations", params(("id" = OperationId, Path)),
     responses((status = 200, body = OperationDetail)))]
 pub async fn get_operation(
@@ -128,12 +140,14 @@ pub async fn get_operation(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AfterQuery {
-    /// The `seq` of the last line that is known; 0 for all.
+    /// The `seq` of the last line received. Use 0 for all lines.
     #[serde(default)]
     pub after: i64,
 }
 
-/// Lines that an operation's steps printed, oldest first.
+/// Get the output of an operation
+///
+/// Returns the output lines of its steps, oldest first.
 #[utoipa::path(get, path = "/api/v1/operations/{id}/output", tag = "operations",
     params(("id" = OperationId, Path), AfterQuery), responses((status = 200, body = Vec<OutputLine>)))]
 pub async fn get_operation_output(
@@ -146,8 +160,10 @@ pub async fn get_operation_output(
     Ok(Json(state.console.operations.output(&permit, &id, query.after).await?))
 }
 
-/// An operation's progress and output as server-sent events; each event's data is a `LiveMessage`. Output is replayed
-/// from `after`, or from `Last-Event-ID`; the stream ends when the operation does.
+/// Stream operation events
+///
+/// Streams progress and output as server-sent events. The data of each event is a `LiveMessage`. Output is replayed from
+/// `after` or `Last-Event-ID`. The stream ends when the operation ends.
 #[utoipa::path(get, path = "/api/v1/operations/{id}/events", tag = "operations",
     params(("id" = OperationId, Path), AfterQuery),
     responses((status = 200, content_type = "text/event-stream", body = String)))]
@@ -189,16 +205,26 @@ macro_rules! steering {
 }
 
 steering! {
-    /// Lets the step begin that waits for a person.
+    /// Continue an operation
+    ///
+    /// Starts the step that is waiting for confirmation.
     proceed_operation "/api/v1/operations/{id}/proceed" Proceed;
-    /// Goes on with a stuck operation: tries the failed step again.
+    /// Retry the failed step of a paused operation
     retry_operation "/api/v1/operations/{id}/retry" Retry;
-    /// Leaves the failed step out, where its plan allows that.
+    /// Skip the failed step
+    ///
+    /// Available only if the plan allows the step to be skipped.
     skip_operation_step "/api/v1/operations/{id}/skip" Skip;
-    /// Takes everything back that can be taken back.
+    /// Roll back an operation
+    ///
+    /// Rolls back all reversible steps.
     undo_operation "/api/v1/operations/{id}/undo" Undo;
-    /// Stops at the next step boundary, or within the step where it is work on many keys or waits for long.
+    /// Cancel an operation
+    ///
+    /// Stops before the next step. Bulk key changes and long waits are interrupted within the step.
     cancel_operation "/api/v1/operations/{id}/cancel" Cancel;
-    /// Ends the operation here; the rest is its runbook.
+    /// Finish an operation manually
+    ///
+    /// Ends the operation in the console. Use the runbook to complete the remaining steps.
     hand_over_operation "/api/v1/operations/{id}/hand-over" HandOver;
 }

@@ -10,8 +10,14 @@ use crate::{
 use axum::{Json, extract::State};
 use quorate_domain::plan::{PlanRequest, PlanView};
 
-/// Makes a plan. Send its `params` and `digest` back to start it.
-#[utoipa::path(post, path = "/api/v1/plans", tag = "operations", request_body = PlanRequest,
+/// Create a plan
+///
+/// Nothing is changed. To start the operation, send the plan's `kind`, `params` and `digest` to `POST /operations`.
+#[utoipa::path(post, path = "/api/v1/plans", tag = "operations",
+    request_body(content = PlanRequest, example = json!({
+        "kind": "adopt_cluster",
+        "params": {"name": "billing", "endpoint": "http://10.0.0.11:2379"}
+    })),
     responses((status = 200, body = PlanView)))]
 pub async fn make_plan(
     State(state): State<AppState>,

@@ -15,31 +15,31 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 const PROBLEM_JSON: &str = "application/problem+json";
-const OUTDATED: &str = "The facts moved since this was asked for, so it cannot be approved";
+const OUTDATED: &str = "The request cannot be approved because its plan has changed";
 
 /// A problem on its way out.
 #[derive(Debug)]
 pub struct ApiProblem(pub Problem);
 
-/// `application/problem+json`.
+/// An error response (`application/problem+json`).
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ProblemBody {
-    /// Always `about:blank`: the kind says it all.
+    /// Always `about:blank`. Use `kind` to identify the error.
     #[serde(rename = "type")]
     pub type_uri: &'static str,
     /// The HTTP status.
     pub status: u16,
-    /// The machine's word.
+    /// Machine-readable error kind.
     pub kind: ProblemKind,
-    /// One sentence for a person.
+    /// Human-readable summary.
     pub title: String,
-    /// What to do, or more about it.
+    /// Further details or a suggested fix.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub detail: String,
-    /// Messages that belong at a field.
+    /// Errors for individual fields.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldError>,
-    /// The plan as it is now, when the facts moved since the review.
+    /// The current plan, if it has changed since it was reviewed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<Box<PlanView>>,
 }
@@ -73,12 +73,13 @@ impl IntoResponse for ApiProblem {
 pub async fn complete(request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let (kind, title) = match response.status() {
-        StatusCode::METHOD_NOT_ALLOWED => (ProblemKind::Invalid, "This path does not take this method"),
+        StatusCode::METHOD_NOT_ALLOWED => (ProblemKind::Invalid, "Method not allowed for this path"),
         StatusCode::PAYLOAD_TOO_LARGE => (
             ProblemKind::Invalid,
-            "The body is too large; 1 MiB is the most, 16 MiB where a value is written, 512 MiB for a file of keys",
+            "The request body is too large. The limit is 1 MiB, 16 MiB when writing a value, or 512 MiB for a \
+             key file",
         ),
-        StatusCode::GATEWAY_TIMEOUT => (ProblemKind::Unavailable, "The answer took too long"),
+        StatusCode::GATEWAY_TIMEOUT => (ProblemKind::Unavailable, "The request timed out"),
         _ => return response,
     };
     let (mut parts, _) = response.into_parts();
@@ -90,15 +91,15 @@ pub async fn complete(request: Request, next: Next) -> Response {
 
 /// The facts moved since the review: 409 with the plan as it is now.
 pub fn plan_changed(plan: Box<PlanView>) -> Response {
-    let problem = Problem::new(ProblemKind::Conflict, "The facts moved since this plan was made")
-        .with_detail("Nothing was started. Review the plan in this answer and send its digest and params.");
+    let problem = Problem::new(ProblemKind::Conflict, "The plan has changed since it was created")
+        .with_detail("Nothing was started. Review the plan in this response and send its digest and params.");
     answer(problem, Some(plan))
 }
 
 /// The facts moved since somebody asked for approval: 409 with the plan as it is now.
 pub fn request_outdated(plan: Box<PlanView>) -> Response {
     let problem = Problem::new(ProblemKind::Conflict, OUTDATED)
-        .with_detail("Nothing was started. Whoever asked plans anew and starts that, which makes another request.");
+        .with_detail("Nothing was started. The requester must create a new plan and request approval again.");
     answer(problem, Some(plan))
 }
 

@@ -17,12 +17,14 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ReleaseQuery {
-    /// Base of the download URL; the console's own setting if left out.
+    /// Base URL for downloads. Default: the console's configured URL.
     #[serde(default)]
     pub download_url: String,
 }
 
-/// The versions that are offered, what stands against each, and whether the source holds it.
+/// List etcd releases
+///
+/// Returns the installable versions, their known issues, and whether the download source has them.
 #[utoipa::path(get, path = "/api/v1/releases", tag = "clusters", params(ReleaseQuery),
     responses((status = 200, body = Vec<Offer>)))]
 pub async fn list_releases(

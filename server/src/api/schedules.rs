@@ -21,13 +21,15 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RunsQuery {
-    /// Minute, hour, day of month, month, day of week: `0 */6 * * *`.
+    /// Cron expression (minute, hour, day of month, month, day of week), such as `0 */6 * * *`.
     pub cron: String,
-    /// In which the line is read: `Europe/Berlin`, `UTC`.
+    /// Time zone of the expression, such as `Europe/Berlin` or `UTC`.
     pub time_zone: String,
 }
 
-/// When a cron line comes true next; nothing is made.
+/// Preview the next runs of a cron expression
+///
+/// No schedule is created.
 #[utoipa::path(get, path = "/api/v1/schedules/runs", tag = "snapshots", params(RunsQuery),
     responses((status = 200, body = Vec<NextRun>)))]
 pub async fn list_schedule_runs(
@@ -39,7 +41,9 @@ pub async fn list_schedule_runs(
     Ok(Json(state.console.backups.schedule_runs(&permit, &query.cron, &query.time_zone)?))
 }
 
-/// The schedules of a cluster, oldest first.
+/// List snapshot schedules
+///
+/// Sorted oldest first.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/schedules", tag = "snapshots", params(("id" = ClusterId, Path)),
     responses((status = 200, body = Vec<Schedule>)))]
 pub async fn list_schedules(
@@ -51,9 +55,16 @@ pub async fn list_schedules(
     Ok(Json(state.console.backups.schedules(&permit).await?))
 }
 
-/// Makes a schedule.
+/// Create a snapshot schedule
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/schedules", tag = "snapshots", params(("id" = ClusterId, Path)),
-    request_body = NewSchedule, responses((status = 201, body = Schedule)))]
+    request_body(content = NewSchedule, example = json!({
+        "vault": "v-k7m2qx9d4hw3ta6e",
+        "cron": "0 3 * * *",
+        "time_zone": "UTC",
+        "retention": {"daily": 14},
+        "enabled": true
+    })),
+    responses((status = 201, body = Schedule)))]
 pub async fn create_schedule(
     State(state): State<AppState>,
     caller: Caller,
@@ -64,7 +75,9 @@ pub async fn create_schedule(
     Ok((StatusCode::CREATED, Json(state.console.backups.create_schedule(&permit, given).await?)))
 }
 
-/// Changes a schedule; what is due is reckoned anew.
+/// Update a snapshot schedule
+///
+/// The next run is recalculated.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/schedules/{schedule}", tag = "snapshots",
     params(("id" = ClusterId, Path), ("schedule" = ScheduleId, Path)), request_body = NewSchedule,
     responses((status = 200, body = Schedule)))]
@@ -78,7 +91,9 @@ pub async fn edit_schedule(
     Ok(Json(state.console.backups.edit_schedule(&permit, &schedule, given).await?))
 }
 
-/// Drops a schedule; its snapshots stay.
+/// Delete a snapshot schedule
+///
+/// Its snapshots are kept.
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}/schedules/{schedule}", tag = "snapshots",
     params(("id" = ClusterId, Path), ("schedule" = ScheduleId, Path)), responses((status = 204)))]
 pub async fn delete_schedule(

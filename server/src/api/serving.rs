@@ -8,7 +8,7 @@ use axum::{Json, extract::State};
 use quorate_core::permit::act;
 use quorate_domain::serving::Serving;
 
-/// The URL, and the certificate that the console itself serves.
+/// Get the console's URL and TLS certificate
 #[utoipa::path(get, path = "/api/v1/serving", tag = "console", responses((status = 200, body = Serving)))]
 pub async fn get_serving(State(state): State<AppState>, caller: Caller) -> Result<Json<Serving>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;

@@ -12,7 +12,9 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{SessionId, UserId, users::SessionSummary};
 
-/// All sessions, last used first.
+/// List all sessions
+///
+/// Sorted by last use, most recent first.
 #[utoipa::path(get, path = "/api/v1/sessions", tag = "users", responses((status = 200, body = Vec<SessionSummary>)))]
 pub async fn list_sessions(
     State(state): State<AppState>,
@@ -22,7 +24,7 @@ pub async fn list_sessions(
     Ok(Json(state.console.auth.sessions(&permit, None, None).await?))
 }
 
-/// Those of one user.
+/// List a user's sessions
 #[utoipa::path(get, path = "/api/v1/users/{id}/sessions", tag = "users", params(("id" = UserId, Path)),
     responses((status = 200, body = Vec<SessionSummary>)))]
 pub async fn list_user_sessions(
@@ -34,7 +36,7 @@ pub async fn list_user_sessions(
     Ok(Json(state.console.auth.sessions(&permit, Some(&id), None).await?))
 }
 
-/// Ends all sessions of a user.
+/// End all sessions of a user
 #[utoipa::path(delete, path = "/api/v1/users/{id}/sessions", tag = "users", params(("id" = UserId, Path)),
     responses((status = 204)))]
 pub async fn end_user_sessions(
@@ -47,7 +49,7 @@ pub async fn end_user_sessions(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Ends one.
+/// End a session
 #[utoipa::path(delete, path = "/api/v1/users/{id}/sessions/{session}", tag = "users",
     params(("id" = UserId, Path), ("session" = SessionId, Path)), responses((status = 204)))]
 pub async fn end_session(

@@ -25,33 +25,33 @@ const LIMIT: u32 = 50;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SnapshotQuery {
-    /// Of this cluster.
+    /// Filter by cluster.
     pub cluster: Option<ClusterId>,
-    /// In this vault.
+    /// Filter by backup storage.
     pub vault: Option<VaultId>,
-    /// In this state.
+    /// Filter by state.
     pub state: Option<SnapshotState>,
-    /// After a snapshot, in the order of the list: the `at` and the `id` of the last one of a page, with an underscore between. It may
-    /// be gone by then.
+    /// Pagination cursor: `{at}_{id}` of the last snapshot on the previous page. The cursor stays valid if that snapshot is
+    /// deleted.
     pub after: Option<String>,
-    /// At most so many, 200 at the most.
+    /// Page size, at most 200.
     pub limit: Option<u32>,
 }
 
-/// Where a snapshot goes.
+/// Destination of a snapshot.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TakeSnapshot {
-    /// The vault; the oldest one without it.
+    /// Backup storage. Default: the oldest storage.
     #[serde(default)]
     pub vault: Option<VaultId>,
 }
 
-/// Whether retention and everybody leaves a snapshot alone.
+/// Deletion protection of a snapshot.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Protection {
-    /// Whether it does.
+    /// If true, neither retention nor users can delete the snapshot.
     pub protected: bool,
 }
 
@@ -59,22 +59,25 @@ pub struct Protection {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct Deletion {
-    /// Only the console forgets it: its vault is gone for good. What may lie there stays.
+    /// Only remove the snapshot from the console, without deleting its files. Use this if the backup storage is permanently
+    /// unavailable.
     #[serde(default)]
     #[param(value_type = Option<bool>)]
     pub forget: bool,
 }
 
-/// How the backups of a cluster stand.
+/// Backup status of a cluster.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterBackups {
-    /// The cluster.
+    /// Cluster ID.
     pub cluster: ClusterId,
-    /// How they stand.
+    /// Backup status.
     pub health: BackupHealth,
 }
 
-/// Snapshots, newest first. The next page is asked for with `{at}_{id}` of the last one as `after`.
+/// List snapshots
+///
+/// Sorted newest first. For the next page, set `after` to `{at}_{id}` of the last snapshot.
 #[utoipa::path(get, path = "/api/v1/snapshots", tag = "snapshots", params(SnapshotQuery),
     responses((status = 200, body = Vec<Snapshot>)))]
 pub async fn list_snapshots(
@@ -85,14 +88,17 @@ pub async fn list_snapshots(
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
     let SnapshotQuery { cluster, vault, state: wanted, after, limit } = query;
     let after = after.map(|text| text.parse::<SnapshotCursor>()).transpose().map_err(|_| {
-        Problem::field("after", "Give the `at` and the `id` of a page's last snapshot, as 1795000000000_sn-…")
+        Problem::field("after", "Use the `at` and `id` of the last snapshot on the previous page, such as 1795000000000_sn-…")
     })?;
     let filter = SnapshotFilter { cluster, vault, state: wanted, after, ..SnapshotFilter::default() };
     Ok(Json(state.console.backups.snapshots(&permit, &filter, limit.unwrap_or(LIMIT)).await?))
 }
 
-/// Takes a snapshot in. The body is the database as `etcdctl snapshot save` writes it, or a member's copied `db` without etcd's digest
-/// at its end; it is good only when all of it came and is whole. It can be inside a gzip, tar or zip file.
+/// Upload a snapshot
+///
+/// The body is a file from `etcdctl snapshot save`, or a copy of a member's `db` file, which has no trailing checksum. It
+/// can be inside a gzip, tar or zip file. The state becomes `good` only if the upload is complete and the database is
+/// intact.
 #[utoipa::path(post, path = "/api/v1/snapshots", tag = "snapshots", params(SnapshotUpload),
     request_body(content = [u8], content_type = "application/octet-stream"),
     responses((status = 201, body = Snapshot)))]
@@ -106,7 +112,7 @@ pub async fn upload_snapshot(
     Ok((StatusCode::CREATED, Json(uploaded(&state, &caller.0, query, &headers, body).await?)))
 }
 
-/// One snapshot.
+/// Get a snapshot
 #[utoipa::path(get, path = "/api/v1/snapshots/{id}", tag = "snapshots", params(("id" = SnapshotId, Path)),
     responses((status = 200, body = Snapshot)))]
 pub async fn get_snapshot(
@@ -118,7 +124,9 @@ pub async fn get_snapshot(
     Ok(Json(state.console.backups.snapshot(&permit, &id).await?))
 }
 
-/// What lies beside a snapshot in its vault: its manifest, and the members' configurations, which may hold secrets.
+/// Get the bundle of a snapshot
+///
+/// Returns the manifest and member configurations stored with the snapshot. The configurations can contain secrets.
 #[utoipa::path(get, path = "/api/v1/snapshots/{id}/bundle", tag = "snapshots", params(("id" = SnapshotId, Path)),
     responses((status = 200, body = Bundle)))]
 pub async fn get_snapshot_bundle(
@@ -130,7 +138,10 @@ pub async fn get_snapshot_bundle(
     Ok(Json(state.console.backups.snapshot_bundle(&permit, &id).await?))
 }
 
-/// Deletes a snapshot with everything that lies beside it. One whose vault is not there stays, unless it is to be forgotten.
+/// Delete a snapshot
+///
+/// Also deletes the files stored with it. If the backup storage is unavailable, the snapshot is kept unless `forget` is
+/// set.
 #[utoipa::path(delete, path = "/api/v1/snapshots/{id}", tag = "snapshots", params(("id" = SnapshotId, Path), Deletion),
     responses((status = 204)))]
 pub async fn delete_snapshot(
@@ -144,8 +155,10 @@ pub async fn delete_snapshot(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// The file, as it lies in the vault. `ETag` is the database's SHA-256, and with it as `If-Range` a download that broke off goes on by
-/// `Range`. An encrypted one is decrypted by `age -d`.
+/// Download a snapshot
+///
+/// Returns the file as stored. The `ETag` is the SHA-256 of the database. To resume a download, send `Range` with the
+/// `ETag` in `If-Range`. Decrypt an encrypted snapshot with `age -d`.
 #[utoipa::path(get, path = "/api/v1/snapshots/{id}/file", tag = "snapshots", params(("id" = SnapshotId, Path)),
     responses((status = 200, body = [u8], content_type = "application/octet-stream", headers(("ETag" = String))),
         (status = 206, body = [u8], content_type = "application/octet-stream")))]
@@ -159,7 +172,9 @@ pub async fn download_snapshot(
     downloaded(&state, &caller.0, &id, &method, &headers).await
 }
 
-/// Says whether retention and everybody leaves it alone.
+/// Set the deletion protection of a snapshot
+///
+/// Neither retention nor users can delete a protected snapshot.
 #[utoipa::path(put, path = "/api/v1/snapshots/{id}/protection", tag = "snapshots", params(("id" = SnapshotId, Path)),
     request_body = Protection, responses((status = 200, body = Snapshot)))]
 pub async fn protect_snapshot(
@@ -172,8 +187,10 @@ pub async fn protect_snapshot(
     Ok(Json(state.console.backups.protect_snapshot(&permit, &id, protected).await?))
 }
 
-/// Begins to read a failed one from its vault again, to its end; if it is whole it is good from then on. Ask for it again until its
-/// problem is another one or it is good.
+/// Verify a failed snapshot again
+///
+/// Reads the entire file from backup storage in the background. If the file is intact, the state becomes `good`. Poll the
+/// snapshot until its state is `good` or its `problem` changes.
 #[utoipa::path(post, path = "/api/v1/snapshots/{id}/check", tag = "snapshots", params(("id" = SnapshotId, Path)),
     responses((status = 202, body = Snapshot)))]
 pub async fn check_snapshot(
@@ -185,7 +202,7 @@ pub async fn check_snapshot(
     Ok((StatusCode::ACCEPTED, Json(state.console.backups.check_snapshot(&permit, &id).await?)))
 }
 
-/// Ends one that is being taken, or brought.
+/// Cancel a snapshot or upload in progress
 #[utoipa::path(post, path = "/api/v1/snapshots/{id}/cancel", tag = "snapshots", params(("id" = SnapshotId, Path)),
     responses((status = 204)))]
 pub async fn cancel_snapshot(
@@ -198,9 +215,13 @@ pub async fn cancel_snapshot(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Begins a snapshot of a cluster, from a follower that is caught up, or else the leader. Ask for it again until it is good or failed.
+/// Take a snapshot
+///
+/// The source is an up-to-date follower or, if there is none, the leader. Poll the snapshot until its state is `good` or
+/// `failed`.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/snapshots", tag = "snapshots", params(("id" = ClusterId, Path)),
-    request_body = TakeSnapshot, responses((status = 202, body = Snapshot)))]
+    request_body(content = TakeSnapshot, example = json!({})),
+    responses((status = 202, body = Snapshot)))]
 pub async fn take_snapshot(
     State(state): State<AppState>,
     caller: Caller,
@@ -211,7 +232,9 @@ pub async fn take_snapshot(
     Ok((StatusCode::ACCEPTED, Json(state.console.backups.take_snapshot(&permit, vault.as_ref()).await?)))
 }
 
-/// How the newest snapshots and drills of a cluster stand.
+/// Get the backup status of a cluster
+///
+/// Summarizes the most recent snapshots and restore drills.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/backups", tag = "snapshots", params(("id" = ClusterId, Path)),
     responses((status = 200, body = BackupHealth)))]
 pub async fn get_cluster_backups(
@@ -223,7 +246,7 @@ pub async fn get_cluster_backups(
     Ok(Json(state.console.backups.backup_health(&permit).await?))
 }
 
-/// The same of all clusters.
+/// List the backup status of all clusters
 #[utoipa::path(get, path = "/api/v1/backups", tag = "snapshots", responses((status = 200, body = Vec<ClusterBackups>)))]
 pub async fn list_backups(
     State(state): State<AppState>,

@@ -15,39 +15,43 @@ use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-/// A private key. No `Debug`.
+/// An SSH private key to import.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImportSshKey {
-    /// What it is called here.
+    /// Name in the console.
     pub name: String,
-    /// The file's text, in any form that OpenSSH reads. Kept sealed, never shown again.
+    /// Contents of the key file, in any format that OpenSSH reads. Stored encrypted and never returned.
     #[schema(value_type = String, format = Password)]
     pub private_key: SecretString,
-    /// What protects it; used once, and not kept.
+    /// Passphrase of the key. Used once and not stored.
     #[schema(value_type = Option<String>, format = Password)]
     #[serde(default)]
     pub passphrase: Option<SecretString>,
 }
 
-/// An ssh agent on the console's machine.
+/// An SSH agent on the console's machine.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddSshAgent {
-    /// What it is called here.
+    /// Name in the console.
     pub name: String,
-    /// The absolute path of its socket.
+    /// Absolute path of the agent's socket.
     pub socket: String,
 }
 
-/// All keys and agents, with what the agents offer now.
+/// List SSH keys and agents
+///
+/// Includes the keys that each agent currently offers.
 #[utoipa::path(get, path = "/api/v1/ssh-keys", tag = "hosts", responses((status = 200, body = Vec<SshKey>)))]
 pub async fn list_ssh_keys(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<SshKey>>, ApiProblem> {
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
     Ok(Json(state.console.hosts.ssh_keys(&permit).await?))
 }
 
-/// Opens a private key and keeps it sealed.
+/// Import an SSH private key
+///
+/// The key is stored encrypted.
 #[utoipa::path(post, path = "/api/v1/ssh-keys", tag = "hosts", request_body = ImportSshKey,
     responses((status = 201, body = SshKey)))]
 pub async fn import_ssh_key(
@@ -61,7 +65,9 @@ pub async fn import_ssh_key(
     Ok((StatusCode::CREATED, Json(key)))
 }
 
-/// Notes an ssh agent, which has to answer.
+/// Add an SSH agent
+///
+/// The agent must be reachable.
 #[utoipa::path(post, path = "/api/v1/ssh-keys/agents", tag = "hosts", request_body = AddSshAgent,
     responses((status = 201, body = SshKey)))]
 pub async fn add_ssh_agent(
@@ -74,7 +80,9 @@ pub async fn add_ssh_agent(
     Ok((StatusCode::CREATED, Json(key)))
 }
 
-/// Forgets a key or an agent that no host is entered with; hosts are not touched.
+/// Remove an SSH key or agent
+///
+/// Fails if a host uses it. Nothing is changed on any host.
 #[utoipa::path(delete, path = "/api/v1/ssh-keys/{id}", tag = "hosts", params(("id" = SshKeyId, Path)),
     responses((status = 204)))]
 pub async fn delete_ssh_key(

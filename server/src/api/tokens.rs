@@ -18,24 +18,29 @@ use secrecy::ExposeSecret;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// A fresh token. No `Debug`.
+/// A newly created API token.
 #[derive(Serialize, ToSchema)]
 pub struct NewToken {
-    /// Its row.
+    /// Token metadata.
     pub summary: TokenSummary,
-    /// What to send as `Authorization: Bearer …`; shown once.
+    /// The secret to send as `Authorization: Bearer …`. Returned only once.
     pub token: String,
 }
 
-/// Own tokens; an admin sees everybody's. Expired ones stay here until they are revoked.
+/// List API tokens
+///
+/// Returns your own tokens, or all tokens if you are an admin. Expired tokens are listed until they are revoked.
 #[utoipa::path(get, path = "/api/v1/tokens", tag = "tokens", responses((status = 200, body = Vec<TokenSummary>)))]
 pub async fn list_tokens(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<TokenSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ManageOwnTokens>(&state.console).await?;
     Ok(Json(state.console.auth.tokens(&permit).await?))
 }
 
-/// Makes a token for the caller's owner, or as an admin for a service user.
-#[utoipa::path(post, path = "/api/v1/tokens", tag = "tokens", request_body = CreateToken,
+/// Create an API token
+///
+/// The token belongs to the owner of the calling token. Admins can also create tokens for service accounts.
+#[utoipa::path(post, path = "/api/v1/tokens", tag = "tokens",
+    request_body(content = CreateToken, example = json!({"name": "ci", "role": "operator", "expires": {"days": 30}})),
     responses((status = 201, body = NewToken)))]
 pub async fn create_token(
     State(state): State<AppState>,
@@ -47,7 +52,7 @@ pub async fn create_token(
     Ok((StatusCode::CREATED, Json(NewToken { summary, token: token.expose_secret().to_owned() })))
 }
 
-/// Ends a token.
+/// Revoke an API token
 #[utoipa::path(delete, path = "/api/v1/tokens/{id}", tag = "tokens", params(("id" = TokenId, Path)),
     responses((status = 204)))]
 pub async fn revoke_token(

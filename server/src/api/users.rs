@@ -17,7 +17,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-/// A service user to be.
+/// A service account to create.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddServiceUser {
@@ -27,7 +27,7 @@ pub struct AddServiceUser {
     pub role: Role,
 }
 
-/// A user to be.
+/// A user to invite.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InviteUser {
@@ -37,25 +37,28 @@ pub struct InviteUser {
     pub role: Role,
 }
 
-/// What to change; at least one of the two.
+/// Changes to a user. At least one field is required.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeUser {
-    /// Another role; all sessions end.
+    /// New role. Changing the role ends all of the user's sessions.
     pub role: Option<Role>,
-    /// True disables (all sessions and tokens are dead), false enables.
+    /// True disables the user, including all sessions and tokens. False enables the user.
     pub disabled: Option<bool>,
 }
 
-/// All users, persons and programs.
+/// List users and service accounts
 #[utoipa::path(get, path = "/api/v1/users", tag = "users", responses((status = 200, body = Vec<UserSummary>)))]
 pub async fn list_users(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<UserSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
     Ok(Json(state.console.auth.users(&permit).await?))
 }
 
-/// Invites a user; the answer holds the one-time code for `/invite`.
-#[utoipa::path(post, path = "/api/v1/users", tag = "users", request_body = InviteUser,
+/// Invite a user
+///
+/// The response contains the one-time code for `/invite`.
+#[utoipa::path(post, path = "/api/v1/users", tag = "users",
+    request_body(content = InviteUser, example = json!({"name": "anna", "role": "operator"})),
     responses((status = 201, body = OneTimeCode)))]
 pub async fn invite_user(
     State(state): State<AppState>,
@@ -66,8 +69,11 @@ pub async fn invite_user(
     Ok((StatusCode::CREATED, Json(state.console.auth.invite_user(&permit, &request.name, request.role).await?)))
 }
 
-/// Makes a service user: a program that never logs in and works with its tokens. It is changed and deleted as users are.
-#[utoipa::path(post, path = "/api/v1/service-users", tag = "users", request_body = AddServiceUser,
+/// Create a service account
+///
+/// A service account cannot log in and uses only API tokens. Update and delete it like any other user.
+#[utoipa::path(post, path = "/api/v1/service-users", tag = "users",
+    request_body(content = AddServiceUser, example = json!({"name": "ci-bot", "role": "operator"})),
     responses((status = 201, body = UserSummary)))]
 pub async fn add_service_user(
     State(state): State<AppState>,
@@ -79,7 +85,9 @@ pub async fn add_service_user(
     Ok((StatusCode::CREATED, Json(added)))
 }
 
-/// Changes a user's role, or disables or enables the user.
+/// Update a user
+///
+/// Changes the role, or disables or enables the user.
 #[utoipa::path(patch, path = "/api/v1/users/{id}", tag = "users", params(("id" = UserId, Path)),
     request_body = ChangeUser, responses((status = 200, body = UserSummary)))]
 pub async fn change_user(
@@ -96,11 +104,13 @@ pub async fn change_user(
     if let Some(disabled) = request.disabled {
         changed = Some(state.console.auth.set_disabled(&permit, &id, disabled).await?);
     }
-    let nothing = || Problem::new(ProblemKind::Invalid, "Say what to change: role, disabled, or both");
+    let nothing = || Problem::new(ProblemKind::Invalid, "Specify role, disabled, or both");
     Ok(Json(changed.ok_or_else(nothing)?))
 }
 
-/// Takes a user's password away and answers a one-time code to choose another.
+/// Reset a user's password
+///
+/// Removes the password and returns a one-time code for setting a new password.
 #[utoipa::path(post, path = "/api/v1/users/{id}/reset-password", tag = "users", params(("id" = UserId, Path)),
     responses((status = 200, body = OneTimeCode)))]
 pub async fn reset_user_password(
@@ -112,7 +122,9 @@ pub async fn reset_user_password(
     Ok(Json(state.console.auth.reset_password(&permit, &id).await?))
 }
 
-/// Deletes a user, or withdraws an invitation; sessions, codes and tokens go along.
+/// Delete a user or withdraw an invitation
+///
+/// Also deletes the user's sessions, one-time codes and API tokens.
 #[utoipa::path(delete, path = "/api/v1/users/{id}", tag = "users", params(("id" = UserId, Path)),
     responses((status = 204)))]
 pub async fn delete_user(
@@ -125,7 +137,9 @@ pub async fn delete_user(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// The clusters in which a user has a role of its own; everywhere else it is the one in the console.
+/// List a user's cluster roles
+///
+/// In clusters that are not listed, the user's console role applies.
 #[utoipa::path(get, path = "/api/v1/users/{id}/cluster-roles", tag = "users", params(("id" = UserId, Path)),
     responses((status = 200, body = Vec<RoleIn>)))]
 pub async fn list_cluster_roles(
@@ -137,7 +151,9 @@ pub async fn list_cluster_roles(
     Ok(Json(state.console.auth.cluster_roles(&permit, &id).await?))
 }
 
-/// Replaces them; all sessions of the user end. Where the role is `none`, the cluster is not there for the user.
+/// Replace a user's cluster roles
+///
+/// Ends all of the user's sessions. The role `none` hides the cluster from the user.
 #[utoipa::path(put, path = "/api/v1/users/{id}/cluster-roles", tag = "users", params(("id" = UserId, Path)),
     request_body = Vec<RoleIn>, responses((status = 204)))]
 pub async fn set_cluster_roles(
@@ -151,7 +167,9 @@ pub async fn set_cluster_roles(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Takes a user's second factor away, for one who lost it; all sessions of the user end.
+/// Reset a user's two-factor authentication
+///
+/// Removes a lost second factor and ends all of the user's sessions.
 #[utoipa::path(delete, path = "/api/v1/users/{id}/second-factor", tag = "users", params(("id" = UserId, Path)),
     responses((status = 204)))]
 pub async fn reset_second_factor(
@@ -164,14 +182,16 @@ pub async fn reset_second_factor(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// What is asked of people who log in.
+/// Get the login policy
 #[utoipa::path(get, path = "/api/v1/login-policy", tag = "users", responses((status = 200, body = LoginPolicy)))]
 pub async fn get_login_policy(State(state): State<AppState>, caller: Caller) -> Result<Json<LoginPolicy>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
     Ok(Json(state.console.auth.login_policy(&permit).await?))
 }
 
-/// Changes it; whoever is logged in stays so.
+/// Update the login policy
+///
+/// Existing sessions are not affected.
 #[utoipa::path(put, path = "/api/v1/login-policy", tag = "users", request_body = LoginPolicy,
     responses((status = 204)))]
 pub async fn set_login_policy(

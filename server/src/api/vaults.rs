@@ -19,26 +19,27 @@ use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-/// A vault with its secrets. No `Debug`.
+/// Backup storage settings and secrets.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GivenVault {
-    /// Its name.
+    /// Name in the console.
     pub name: String,
-    /// Where it is.
+    /// Storage location.
     pub place: VaultPlace,
-    /// All snapshots in it may take so many bytes; no bound without it.
+    /// Maximum total size of all snapshots, in bytes. Default: unlimited.
     pub budget: Option<Wide>,
-    /// An age recipient, `age1…`, that new snapshots are encrypted for.
+    /// The age recipient (`age1…`) to encrypt new snapshots for.
     pub recipient: Option<String>,
-    /// The secret half of the access key of an S3-compatible store; stays as it is without it.
+    /// Secret access key for S3-compatible storage. Omit it to keep the stored key.
     #[schema(value_type = Option<String>, format = Password)]
     pub secret_access_key: Option<SecretString>,
     /// The session token of a temporary access key. Send it together with `secret_access_key`; a new secret without it deletes the
     /// stored token.
     #[schema(value_type = Option<String>, format = Password)]
     pub session_token: Option<SecretString>,
-    /// An age identity, `AGE-SECRET-KEY-1…`, that decrypts snapshots; stays as it is without it, and is forgotten if empty.
+    /// The age identity (`AGE-SECRET-KEY-1…`) that decrypts snapshots. Omit it to keep the stored identity. An empty string
+    /// deletes it.
     #[schema(value_type = Option<String>, format = Password)]
     pub identity: Option<SecretString>,
 }
@@ -50,14 +51,18 @@ impl GivenVault {
     }
 }
 
-/// All vaults, oldest first; the first is used where none is named.
+/// List backup storage locations
+///
+/// Sorted oldest first. The first entry is the default.
 #[utoipa::path(get, path = "/api/v1/vaults", tag = "snapshots", responses((status = 200, body = Vec<Vault>)))]
 pub async fn list_vaults(State(state): State<AppState>, caller: Caller) -> Result<Json<Vec<Vault>>, ApiProblem> {
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
     Ok(Json(state.console.backups.vaults(&permit).await?))
 }
 
-/// Makes a vault, after its place was tried.
+/// Add backup storage
+///
+/// The location is tested before it is saved.
 #[utoipa::path(post, path = "/api/v1/vaults", tag = "snapshots", request_body = GivenVault,
     responses((status = 201, body = Vault)))]
 pub async fn create_vault(
@@ -70,7 +75,7 @@ pub async fn create_vault(
     Ok((StatusCode::CREATED, Json(state.console.backups.create_vault(&permit, new, secrets).await?)))
 }
 
-/// One vault.
+/// Get a backup storage location
 #[utoipa::path(get, path = "/api/v1/vaults/{id}", tag = "snapshots", params(("id" = VaultId, Path)),
     responses((status = 200, body = Vault)))]
 pub async fn get_vault(
@@ -82,7 +87,9 @@ pub async fn get_vault(
     Ok(Json(state.console.backups.vault(&permit, &id).await?))
 }
 
-/// Changes a vault, after its place was tried with what is new.
+/// Update backup storage
+///
+/// The new settings are tested before they are saved.
 #[utoipa::path(put, path = "/api/v1/vaults/{id}", tag = "snapshots", params(("id" = VaultId, Path)),
     request_body = GivenVault, responses((status = 200, body = Vault)))]
 pub async fn edit_vault(
@@ -96,7 +103,9 @@ pub async fn edit_vault(
     Ok(Json(state.console.backups.edit_vault(&permit, &id, new, secrets).await?))
 }
 
-/// Forgets a vault that has no snapshots and no schedules; what lies in it stays there.
+/// Remove backup storage from the console
+///
+/// The storage must have no snapshots or schedules. Files in it are not deleted.
 #[utoipa::path(delete, path = "/api/v1/vaults/{id}", tag = "snapshots", params(("id" = VaultId, Path)),
     responses((status = 204)))]
 pub async fn delete_vault(
@@ -109,7 +118,9 @@ pub async fn delete_vault(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Writes, reads and deletes a probe; `problem` of the answer says what is wrong.
+/// Test backup storage
+///
+/// Writes, reads and deletes a test file. `problem` in the response reports a failure.
 #[utoipa::path(post, path = "/api/v1/vaults/{id}/try", tag = "snapshots", params(("id" = VaultId, Path)),
     responses((status = 200, body = Vault)))]
 pub async fn try_vault(

@@ -21,7 +21,7 @@ use std::{
 /// Users.
 #[derive(Subcommand)]
 pub(super) enum User {
-    /// Make a user who can log in at once
+    /// Create a user who can log in immediately
     ///
     /// For example: printf '%s' "$PASSWORD" | quorate user add --name anna --role admin --password-stdin
     Add {
@@ -31,76 +31,77 @@ pub(super) enum User {
         /// viewer, operator or admin
         #[arg(long)]
         role: Role,
-        /// Read the password's one line from standard input (also the default; at a terminal it is asked for)
+        /// Read the password as one line from standard input (the default; without this flag, a terminal shows a prompt)
         #[arg(long)]
         password_stdin: bool,
     },
-    /// Make a service user: a program that never logs in and works with its tokens (`quorate token create --user NAME`)
+    /// Create a service account, which cannot log in and uses only API tokens (`quorate token create --user NAME`)
     AddService {
-        /// Its name
+        /// Account name
         name: String,
         /// viewer, operator or admin
         role: Role,
     },
-    /// Show all users: name, role, roles in single clusters, second factor, state, person or service
+    /// List users: name, role, cluster roles, second factor, state, account type
     List,
-    /// Give a user another password; all sessions of the user end
+    /// Set a user's password and end the user's sessions
     #[command(visible_alias = "set-password")]
     Passwd {
         /// Login name
         #[arg(long)]
         name: String,
-        /// Read the password's one line from standard input (also the default; at a terminal it is asked for)
+        /// Read the password as one line from standard input (the default; without this flag, a terminal shows a prompt)
         #[arg(long)]
         password_stdin: bool,
     },
-    /// Give a user another role in the console; all sessions of the user end
+    /// Set a user's console role and end the user's sessions
     SetRole {
         /// Login name
         name: String,
         /// viewer, operator or admin
         role: Role,
     },
-    /// Give a user a role of its own in one cluster; all sessions of the user end
+    /// Set a user's role in one cluster and end the user's sessions
     SetClusterRole {
         /// Login name
         name: String,
-        /// The cluster, by name or id
+        /// Cluster name or ID
         cluster: String,
-        /// none (the cluster is not there for the user), viewer, operator, admin, or default (as in the console)
+        /// none (hides the cluster from the user), viewer, operator, admin, or default (the console role)
         role: ClusterChoice,
     },
-    /// Let a disabled user log in again, and a service user's tokens work again
+    /// Enable a disabled user or service account
     Enable {
         /// Login name
         name: String,
     },
-    /// Disable a user: all sessions and tokens are dead
+    /// Disable a user, including all sessions and API tokens
     Disable {
         /// Login name
         name: String,
     },
-    /// Take a user's second factor away, for one who lost it; all sessions of the user end
+    /// Reset a user's two-factor authentication and end the user's sessions
     ResetTotp {
         /// Login name
         name: String,
     },
-    /// Let somebody log in at once who has to wait because strangers guess at the name
+    /// Suspend login throttling for a user after failed login attempts
     ///
-    /// For ten minutes no try of the name waits; password and code have to be right all the same. Browsers that the user was
-    /// logged in with since the account was changed last never wait for what strangers try.
+    /// Logins with this name are not throttled for ten minutes. The correct password and code are still required. Failed
+    /// attempts by other clients never throttle a browser in which the user has logged in since the account was last
+    /// changed.
     Unlock {
         /// Login name
         name: String,
     },
-    /// Show who is logged in, since when and from where
+    /// List sessions with their login time and source address
     Sessions,
     /// End all sessions of a user
     EndSessions {
         /// Login name
         name: String,
     },
-    /// Of whom a second factor is asked: nobody, admins or everyone
+    /// Set who must use two-factor authentication: nobody, admins or everyone
     RequireTotp {
         /// nobody, admins or everyone
         of: Asked,
@@ -235,7 +236,7 @@ async fn sessions(console: &Console) -> Result<(), StartError> {
 
 /// One line of standard input without its end; at a terminal it is asked for and not shown.
 fn read_password(from_pipe: bool) -> Result<SecretString, StartError> {
-    let failed = |source| StartError::System { what: "the password could not be read from standard input", source };
+    let failed = |source| StartError::System { what: "cannot read the password from standard input", source };
     let stdin = std::io::stdin();
     let hidden = if !from_pipe && stdin.is_terminal() { Some(Hidden::ask(&stdin).map_err(failed)?) } else { None };
     let mut line = String::new();

@@ -9,12 +9,12 @@ use std::process::ExitCode;
 /// The audit trail.
 #[derive(Subcommand)]
 pub(super) enum Audit {
-    /// Go through the whole trail and say whether each row fits the one before it
+    /// Verify the hash chain of the entire audit log
     ///
-    /// Prints what is wrong first, and exits with 1, when a row was changed or taken out. The head that it prints is to be kept
-    /// elsewhere: given back later, it tells whether rows were cut off at the end, or all were written anew.
+    /// If an entry was modified or deleted, prints the first error and exits with status 1. Store the printed head on
+    /// another machine. Pass it to --from-anchor later to detect a truncated or rewritten log.
     Verify {
-        /// A head (v1:<row>:<hash>) or the hash of a row that was kept elsewhere
+        /// A previously saved head (v1:<row>:<hash>) or entry hash
         #[arg(long, value_name = "HASH", default_value = "")]
         from_anchor: String,
     },
@@ -28,7 +28,7 @@ impl Audit {
         let verdict = console.audit.verify_audit(&permit, &from_anchor).await?;
         println!("{}.", verdict.text);
         if !verdict.head.is_empty() {
-            let what = if verdict.is_whole() { "head" } else { "last row that fits" };
+            let what = if verdict.is_whole() { "head" } else { "last valid entry" };
             println!("{what}: {}", verdict.head);
         }
         Ok(if verdict.is_whole() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

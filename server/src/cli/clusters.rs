@@ -7,14 +7,14 @@ use clap::Subcommand;
 /// Clusters.
 #[derive(Subcommand)]
 pub(super) enum Cluster {
-    /// Switch a cluster's two-person rule off without a second person
+    /// Disable a cluster's two-person rule without approval
     ///
-    /// The way back in at 3 a.m.: what the rule kept from starting can then be started in the browser by one person. It is a row of
-    /// the audit trail and an event on the cluster's page; requests that wait are void. Switch the rule on again afterwards.
+    /// For emergencies: one user can then start operations that would need approval. The change is recorded in the audit
+    /// log and in the cluster's events. Pending approval requests become invalid. Enable the rule again afterwards.
     TwoPersonRuleOff {
-        /// The cluster, by name or id
+        /// Cluster name or ID
         cluster: String,
-        /// Why; it stays in the audit trail
+        /// Reason, recorded in the audit log
         #[arg(long)]
         reason: String,
     },

@@ -20,10 +20,10 @@ use tokio_rustls::TlsConnector;
 /// What a console that serves TLS answers to a request in the clear.
 const SPEAKS_TLS: u16 = 400;
 
-/// Ask a running console whether it is ready.
+/// Check whether a running console is ready.
 #[derive(Args)]
 pub(super) struct Healthcheck {
-    /// Where it listens, if not where the settings say
+    /// Address of the console [default: the configured listen address]
     #[arg(long, env = "QUORATE_LISTEN", value_name = "ADDRESS:PORT", value_parser = parse_listen)]
     listen: Option<SocketAddr>,
 }
@@ -36,9 +36,9 @@ impl Healthcheck {
         }
         match tokio::time::timeout(Duration::from_secs(5), status(address)).await {
             Ok(Ok(200)) => ExitCode::SUCCESS,
-            Ok(Ok(status)) => failed(&format!("{address} answers {status}")),
+            Ok(Ok(status)) => failed(&format!("{address} returned HTTP {status}")),
             Ok(Err(error)) => failed(&format!("{address}: {error}")),
-            Err(_) => failed(&format!("{address} does not answer within 5 seconds")),
+            Err(_) => failed(&format!("{address} timed out after 5 seconds")),
         }
     }
 }
@@ -74,7 +74,7 @@ async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, address: SocketAdd
     }
     let line = String::from_utf8_lossy(&head[..read]);
     let code = line.split(' ').nth(1).and_then(|code| code.parse().ok());
-    code.ok_or_else(|| std::io::Error::new(std::io::ErrorKind::InvalidData, "this is not a console"))
+    code.ok_or_else(|| std::io::Error::new(std::io::ErrorKind::InvalidData, "invalid HTTP response"))
 }
 
 /// Takes every certificate whose key the other side has.

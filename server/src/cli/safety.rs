@@ -28,10 +28,10 @@ const STANDARD: &str = "-";
 #[derive(Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct Backup {
-    /// Write it to this file, which must not be there yet, or with - to standard output
+    /// Write the backup to this new file, or - for standard output
     #[arg(long, value_name = "FILE|-")]
     to: Option<PathBuf>,
-    /// Put it into the vault of this name, encrypted if the vault encrypts
+    /// Write the backup to this backup storage, encrypted if the storage uses encryption
     #[arg(long, value_name = "NAME")]
     vault: Option<String>,
 }
@@ -39,17 +39,16 @@ pub(super) struct Backup {
 /// Where a copy comes from.
 #[derive(Args)]
 pub(super) struct Restore {
-    /// The file that `quorate backup` wrote, or with - standard input
+    /// File written by `quorate backup`, or - for standard input
     #[arg(long, value_name = "FILE|-")]
     from: PathBuf,
-    /// The copy of master.key that was kept elsewhere; it becomes the data directory's [default: the key that is there, or that
-    /// --master-key names]
+    /// Your copy of master.key, to be installed in the data directory [default: the existing key or --master-key]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Set the database that is in the data directory aside, below it
+    /// Move the existing database to a subdirectory of the data directory
     #[arg(long)]
     replace: bool,
-    /// Also take a database whose last line does not prove it, such as quorate.db of a console that was stopped
+    /// Accept a database without a backup checksum, such as the quorate.db of a stopped console
     #[arg(long)]
     unproven: bool,
 }
@@ -59,10 +58,10 @@ impl Backup {
         let database = settings.data_dir.join(DATABASE_FILE);
         // Opening would make one, and a copy of that would look like a backup.
         if !database.exists() {
-            return Err(refused(format!("there is no database {}; name the console's --data-dir", database.display())));
+            return Err(refused(format!("database {} not found; specify the console's --data-dir", database.display())));
         }
         if self.to.as_deref() == Some(Path::new(STANDARD)) && io::stdout().is_terminal() {
-            return Err(refused("a copy is no text for a terminal; redirect standard output or give --to FILE"));
+            return Err(refused("cannot write a binary backup to a terminal; redirect standard output or use --to FILE"));
         }
         let store = serve::open_as_it_is(settings).await?;
         let console = serve::console(store, settings, Arc::new(SystemClock));
@@ -73,7 +72,7 @@ impl Backup {
             // A database that cannot be written can be copied all the same.
             if let Err(error) = console.backups.note_copy_by_cli(&copy, &name_of(target)).await {
                 eprintln!(
-                    "quorate: the copy is there, but the console could not note it: {}",
+                    "quorate: the backup was written but could not be recorded in the console: {}",
                     serve::told(&error.into())
                 );
             }
@@ -88,18 +87,20 @@ impl Backup {
 
 fn say_written(copy: &DatabaseCopy, target: &Path) {
     let (bytes, sha256, schema) = (copy.bytes, &copy.sha256, copy.schema);
-    eprintln!("Copied to {}: {bytes} bytes, SHA-256 {sha256}, schema {schema}.", name_of(target));
-    eprintln!("Its secrets are sealed, and master.key, which opens them, is not in it: keep both, in two places.");
+    eprintln!("Backup written to {}: {bytes} bytes, SHA-256 {sha256}, schema {schema}.", name_of(target));
+    eprintln!("The backup does not include master.key, which is needed to decrypt its secrets. Keep both, in separate \
+     places.");
 }
 
 fn say_kept(backup: &ConsoleBackup, vault: &str) -> Result<(), StartError> {
     if backup.state != SnapshotState::Good {
-        return Err(refused(format!("no copy came into the vault {vault}: {}", backup.problem)));
+        return Err(refused(format!("backup to storage {vault} failed: {}", backup.problem)));
     }
     let ConsoleBackup { name, bytes, sha256, .. } = backup;
-    eprintln!("Copied to {name} in the vault {vault}: {bytes} bytes, SHA-256 {sha256}.");
+    eprintln!("Backup written to {name} in backup storage {vault}: {bytes} bytes, SHA-256 {sha256}.");
     if backup.encrypted {
-        eprintln!("It is encrypted: without the vault's age identity, kept elsewhere, nobody brings it back.");
+        eprintln!("The backup is encrypted. Restoring it requires the storage's age identity, so keep a copy of the \
+         identity elsewhere.");
     }
     Ok(())
 }
@@ -126,7 +127,7 @@ fn write(copy: &DatabaseCopy, target: &Path) -> Result<(), StartError> {
     let _ = fs::remove_file(&part);
     match written {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            Err(refused(format!("{} is there already; name another file", target.display())))
+            Err(refused(format!("{} already exists; choose another file name", target.display())))
         }
         written => written.and_then(|()| sync_folder_of(target)).map_err(failed),
     }
@@ -155,7 +156,7 @@ impl Restore {
         };
         if self.key.is_none() && elsewhere.is_none() && !data_dir.join(KEY_FILE).exists() {
             return Err(refused(
-                "the copy's secrets are sealed; give --key FILE, the copy of master.key that you keep elsewhere",
+                "the backup's secrets are encrypted; pass your copy of master.key with --key FILE",
             ));
         }
         // Before anything is read that may be long.
@@ -165,13 +166,13 @@ impl Restore {
         let console = serve::console(store.clone(), settings, Arc::new(SystemClock));
         let after = console.settle_restored().await;
         store.close().await;
-        let after = after?.ok_or_else(|| refused("the copy does not say that it is one; use another copy"))?;
+        let after = after?.ok_or_else(|| refused("the file is not marked as a console backup; use another backup"))?;
         let (bytes, sha256) = (staged.bytes, staged.sha256.clone());
         let placed = key()?;
         let replaced = staged.place(self.key.is_some().then_some(&placed), self.replace, now)?;
-        println!("{} is restored: {bytes} bytes, SHA-256 {sha256}.", data_dir.join(DATABASE_FILE).display());
+        println!("Restored {}: {bytes} bytes, SHA-256 {sha256}.", data_dir.join(DATABASE_FILE).display());
         if let Some(aside) = replaced {
-            println!("What was there before is in {}.", aside.display());
+            println!("The previous database was moved to {}.", aside.display());
         }
         say_what_next(&after, &data_dir);
         Ok(())
@@ -191,24 +192,25 @@ impl Restore {
         });
         staged
             .await
-            .map_err(|error| StartError::System { what: "the copy was not read", source: io::Error::other(error) })?
+            .map_err(|error| StartError::System { what: "cannot read the backup", source: io::Error::other(error) })?
     }
 }
 
 fn say_what_next(after: &AfterRestore, data_dir: &Path) {
     let of = after.backup_of.to_utc_text();
     let by = if after.release.is_empty() { String::new() } else { format!(" by release {}", after.release) };
-    println!("It is a copy of {of}{by}. What was done since, this console does not know:");
+    println!("The backup was taken at {of}{by}. Later changes are not included:");
     for (id, title) in &after.operations {
-        println!("- {id}, {title}, was under way and rests now: look at what is so, then go on, undo or hand over.");
+        println!("- Operation {id} ({title}) was running and is now paused. Check its actual state, then retry it, roll \
+         it back or finish it manually.");
     }
     if after.host_tasks > 0 {
-        println!("- To be tried or forgotten: {} on hosts.", counted(after.host_tasks as u64, "task"));
+        println!("- Run or discard {} pending on hosts.", counted(after.host_tasks as u64, "task"));
     }
-    println!("- Passwords, roles and tokens are those of then: take back again what you took back since.");
-    println!("- All sessions, invitations and links are ended. Schedules begin with their next run.");
+    println!("- Passwords, roles and API tokens are as of the backup. Revoke again any access that you revoked after it.");
+    println!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
     println!(
-        "Be sure that the old console does not run any more. Then: quorate serve --data-dir {}",
+        "Make sure that the old console is stopped, then run: quorate serve --data-dir {}",
         data_dir.display()
     );
 }

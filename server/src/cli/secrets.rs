@@ -15,11 +15,11 @@ use quorate_store::{Rotated, rotate_master_key};
 /// What secrets are sealed with.
 #[derive(Subcommand)]
 pub(super) enum Secrets {
-    /// Make another master key and seal every secret with it
+    /// Generate a new master key and re-encrypt all secrets
     ///
-    /// The console must be stopped. The new key takes the place of the old one, which stays beside it as `.old` until the console
-    /// is started; where the key is handed over by systemd, remove it then. An interrupted rotation is ended by running it again.
-    /// Copies of the database from before need the old key: keep it with them.
+    /// Stop the console first. The previous key is kept next to the new key with the suffix `.old` until the console
+    /// starts. If systemd supplies the key, delete that file yourself after the start. To complete an interrupted rotation,
+    /// run the command again. Earlier console backups need the previous key, so keep it with them.
     Rotate,
 }
 
@@ -31,12 +31,13 @@ impl Secrets {
         let rotated = rotate_master_key(&settings.data_dir, key.as_deref(), &Actor::cli().label(), now).await?;
         let Rotated { values, resumed, key, old } = rotated;
         if resumed {
-            println!("The interrupted rotation is complete: everything is sealed with {}.", key.display());
+            println!("Completed the interrupted rotation. All secrets are encrypted with {}.", key.display());
         } else {
-            println!("Sealed {} with the new key in {}.", counted(values, "value"), key.display());
+            println!("Encrypted {} with the new key in {}.", counted(values, "value"), key.display());
         }
         println!(
-            "Keep a copy of it elsewhere. The key before is {}, for copies of the database from before.",
+            "Keep a copy of the new key elsewhere. The previous key is in {}. Earlier console backups still \
+             need it.",
             old.display()
         );
         Ok(())

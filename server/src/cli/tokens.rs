@@ -13,36 +13,37 @@ use secrecy::ExposeSecret;
 /// Tokens.
 #[derive(Subcommand)]
 pub(super) enum Token {
-    /// Make a token and print it; it cannot be shown again
+    /// Create an API token and print it (shown only once)
     ///
-    /// A token made here may also manage users and tokens, as far as its role goes and unless it is for some clusters only.
+    /// A token created with this command can also manage users and tokens, if its role allows that and it is not limited to
+    /// specific clusters.
     /// For example: quorate token create --name ci --role operator --cluster orders --expires 30d --user ci-bot
     Create {
-        /// What it is for
+        /// Name that describes the token's purpose
         #[arg(long)]
         name: String,
-        /// viewer, operator or admin; at most the owner's
+        /// viewer, operator or admin; cannot exceed the owner's role
         #[arg(long)]
         role: Role,
         /// Allow destructive operations (each still needs its `confirm`)
         #[arg(long)]
         destructive: bool,
-        /// A cluster it is for, by name or id; may be given several times [default: all that its owner sees]
+        /// Limit the token to this cluster (name or ID); repeatable [default: all clusters visible to the owner]
         #[arg(long, value_name = "CLUSTER")]
         cluster: Vec<String>,
-        /// When it ends: days (90d), the last day (2027-02-28, UTC), or never
+        /// Expiry: a number of days (90d), the last valid day (2027-02-28, UTC), or never
         #[arg(long, default_value = "90d", value_name = "END")]
         expires: TokenExpiry,
-        /// The owner, a person or a service user; with the owner's account the token dies [default: the oldest person whose
-        /// role is enough]
+        /// User or service account that owns the token; the token works only while the account does [default: the oldest
+        /// user with a sufficient role]
         #[arg(long)]
         user: Option<String>,
     },
-    /// Show all tokens: id, name, owner, role, clusters, end, last use, from where, who made it
+    /// List API tokens: ID, name, owner, role, clusters, expiry, last use, source address, creator
     List,
-    /// End a token at once
+    /// Revoke an API token immediately
     Revoke {
-        /// Its id, as `quorate token list` shows it
+        /// Token ID, as shown by `quorate token list`
         id: TokenId,
     },
 }
@@ -58,8 +59,8 @@ pub(super) async fn token(command: Token, settings: &Settings) -> Result<(), Sta
             let wanted = CreateToken { destructive, clusters, expires, ..CreateToken::new(name, role) };
             let (summary, token) = console.auth.create_token_for(user.as_deref(), wanted).await?;
             match summary.expires_at {
-                Some(end) => eprintln!("quorate: this token ends on {}", end.to_utc_text()),
-                None => eprintln!("quorate: this token has no end; revoke it when nothing needs it any more"),
+                Some(end) => eprintln!("quorate: this token expires on {}", end.to_utc_text()),
+                None => eprintln!("quorate: this token never expires; revoke it when it is no longer needed"),
             }
             println!("{}", token.expose_secret());
         }

@@ -18,9 +18,10 @@ pub async fn check(request: Request, next: Next) -> Response {
     if is_page_load(request.method(), path) || made_here(request.headers()) {
         next.run(request).await
     } else {
-        tracing::warn!(path, "a request of another site was refused");
-        let problem = Problem::new(ProblemKind::Forbidden, "This request came from another site")
-            .with_detail("If it did not, the proxy in front must pass the headers Host, Origin and Sec-Fetch-Site on.");
+        tracing::warn!(path, "rejected a cross-site request");
+        let problem = Problem::new(ProblemKind::Forbidden, "Cross-site request rejected")
+            .with_detail("If the request came from this site, configure the proxy to forward the Host, Origin and \
+             Sec-Fetch-Site headers.");
         ApiProblem(problem).into_response()
     }
 }

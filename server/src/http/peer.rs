@@ -64,7 +64,7 @@ impl Site {
 /// The layer.
 pub async fn check(State(site): State<Site>, mut request: Request, next: Next) -> Response {
     let Some(ConnectInfo(Peer(peer))) = request.extensions().get::<ConnectInfo<Peer>>().copied() else {
-        return ApiProblem(Problem::new(ProblemKind::Internal, "The connection has no address")).into_response();
+        return ApiProblem(Problem::new(ProblemKind::Internal, "Cannot determine the client address")).into_response();
     };
     let peer = peer.ip().to_canonical();
     let client = site.client(peer, request.headers()).to_canonical();
@@ -76,13 +76,13 @@ pub async fn check(State(site): State<Site>, mut request: Request, next: Next) -
     let host = request.uri().authority().map(http::uri::Authority::as_str);
     let host = host.or_else(|| request.headers().get(header::HOST).and_then(|value| value.to_str().ok()));
     if !host.is_some_and(|host| site.public_url.accepts_host(host)) {
-        let problem = Problem::new(ProblemKind::Forbidden, "This console does not go by that name")
-            .with_detail(format!("It is {}; another name is set with --public-url.", site.public_url));
+        let problem = Problem::new(ProblemKind::Forbidden, "Host name not allowed")
+            .with_detail(format!("The console's URL is {}. To change it, set --public-url.", site.public_url));
         return ApiProblem(problem).into_response();
     }
     if !site.open && !peer.is_loopback() && !site.trusts(peer) {
-        let problem = Problem::new(ProblemKind::Forbidden, "This console answers its proxy and its own machine only")
-            .with_detail(format!("Use {}; proxies are declared with --trusted-proxy.", site.public_url));
+        let problem = Problem::new(ProblemKind::Forbidden, "This console accepts connections only from a trusted proxy or from localhost")
+            .with_detail(format!("Use {}. To trust a proxy, set --trusted-proxy.", site.public_url));
         return ApiProblem(problem).into_response();
     }
     // HTTP/2 names the host elsewhere; who compares it with an origin looks here.

@@ -154,14 +154,14 @@ async fn shake(acceptor: TlsAcceptor, stream: TcpStream, peer: SocketAddr, url: 
     match acceptor.accept(stream).await {
         Ok(stream) => Some(stream),
         Err(error) => {
-            tracing::debug!(%peer, %error, "a client did not get through TLS");
+            tracing::debug!(%peer, %error, "TLS handshake failed");
             None
         }
     }
 }
 
 async fn say_where(mut stream: TcpStream, url: &str) {
-    let text = format!("This console speaks TLS: {url}\n");
+    let text = format!("This console requires HTTPS: {url}\n");
     let answer = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\n\
          connection: close\r\n\r\n{text}",

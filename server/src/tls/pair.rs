@@ -21,13 +21,13 @@ pub(super) fn read(certificate: &Path, key: &Path) -> Result<Pair, TlsError> {
     let content = |path: &Path, what: String| TlsError::Content { path: path.to_owned(), what };
     let pem = |path: &Path| std::fs::read(path).map_err(TlsError::file(path));
     let chain: Result<Vec<CertificateDer<'static>>, _> = CertificateDer::pem_slice_iter(&pem(certificate)?).collect();
-    let chain = chain.map_err(|error| content(certificate, format!("is no PEM: {error}")))?;
-    let own = chain.first().ok_or_else(|| content(certificate, "holds no certificate (PEM)".into()))?;
-    let facts = facts(own).ok_or_else(|| content(certificate, "holds a certificate that cannot be read".into()))?;
+    let chain = chain.map_err(|error| content(certificate, format!("is not valid PEM: {error}")))?;
+    let own = chain.first().ok_or_else(|| content(certificate, "contains no certificate (PEM)".into()))?;
+    let facts = facts(own).ok_or_else(|| content(certificate, "contains an invalid certificate".into()))?;
     // rustls wipes the key's bytes when they are dropped.
     let secret = zeroize::Zeroizing::new(pem(key)?);
     let secret =
-        PrivateKeyDer::from_pem_slice(&secret).map_err(|_| content(key, "holds no private key (PEM)".into()))?;
+        PrivateKeyDer::from_pem_slice(&secret).map_err(|_| content(key, "contains no private key (PEM)".into()))?;
     let pair = CertifiedKey::from_der(chain, secret, &rustls::crypto::ring::default_provider());
     Ok(Pair { key: Arc::new(pair.map_err(TlsError::Pair)?), facts })
 }

@@ -33,13 +33,13 @@ pub(super) fn keep(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<P
         // One that cannot be read is the caller's to say.
         let Ok(served) = pair::read(&path, &path) else { return Ok(path) };
         let Some(why) = is_due(&served.facts, url, now) else { return Ok(path) };
-        tracing::warn!(why, "the console makes itself another certificate; its fingerprint follows: compare it anew");
+        tracing::warn!(why, "generating a new self-signed certificate; verify the new fingerprint logged below");
         let text = Zeroizing::new(fs::read_to_string(&path).map_err(TlsError::file(&path))?);
         key = text.find(KEY).and_then(|at| KeyPair::from_pem(&text[at..]).ok());
     }
     let text = make(url, key, now);
     let text =
-        text.map_err(|error| TlsError::Content { path: path.clone(), what: format!("was not made: {error}") })?;
+        text.map_err(|error| TlsError::Content { path: path.clone(), what: format!("could not be generated: {error}") })?;
     let draft = path.with_extension("part");
     let write = || {
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
@@ -54,9 +54,9 @@ pub(super) fn keep(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<P
 /// Why a certificate that the console made has to be another one; none while it is fine.
 pub(super) fn is_due(served: &ServedCertificate, url: &PublicUrl, now: Timestamp) -> Option<&'static str> {
     if served.not_after <= now.plus_millis(RENEWED_DAYS * 86_400_000) {
-        return Some("the one before comes to its end");
+        return Some("the previous certificate has expired or expires soon");
     }
-    (!served.names.contains(&name(url))).then_some("the one before is for another name than that of the public URL")
+    (!served.names.contains(&name(url))).then_some("the previous certificate does not match the public URL")
 }
 
 /// The name that people type, as a certificate writes it.

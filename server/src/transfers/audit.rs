@@ -21,7 +21,7 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AuditFileQuery {
-    /// `ndjson` (also without it) or `csv`.
+    /// `ndjson` (default) or `csv`.
     pub format: Option<String>,
 }
 

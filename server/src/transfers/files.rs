@@ -41,7 +41,7 @@ const LEFT_OUT: HeaderName = HeaderName::from_static("quorate-left-out");
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct UploadQuery {
-    /// What it is called.
+    /// File name.
     #[serde(default)]
     #[param(value_type = Option<String>)]
     pub name: String,
@@ -83,7 +83,7 @@ fn choice<T: Copy>(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DownloadQuery {
-    /// With the values of masked keys; leaves an audit row.
+    /// Include masked values. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
 }

@@ -31,11 +31,11 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SnapshotUpload {
-    /// The cluster that it is of, if the console knows it.
+    /// The cluster that the snapshot belongs to, if it is registered in the console.
     pub cluster: Option<ClusterId>,
-    /// The vault it goes into; the oldest one without it.
+    /// Backup storage. Default: the oldest storage.
     pub vault: Option<VaultId>,
-    /// What it is called where it is of no known cluster.
+    /// Name for a snapshot that belongs to no registered cluster.
     #[serde(default)]
     #[param(value_type = Option<String>)]
     pub name: String,

@@ -31,7 +31,7 @@ pub struct DeleteQuery {
     /// The key.
     #[param(value_type = Key)]
     pub key: String,
-    /// Its `mod_revision` as seen.
+    /// The expected `mod_revision` of the key.
     pub seen: Wide,
 }
 
@@ -43,11 +43,15 @@ fn edited(answer: EditAnswer) -> Response {
     (status, Json(answer)).into_response()
 }
 
-/// Writes a key if it is still as it was seen; `seen` 0 makes a new one.
+/// Write a key
+///
+/// The write succeeds only if the key's `mod_revision` equals `seen`. To create a key, set `seen` to 0.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/keys/value", tag = "keys", params(("id" = ClusterId, Path)),
-    request_body = PutKey, responses(
+    request_body(content = PutKey, example = json!({"key": "/app/mode", "value": "active", "seen": "0"})),
+    responses(
         (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer, description = "Somebody else was faster; nothing was changed, and `theirs` is what is there."),
+        (status = 409, body = EditAnswer,
+            description = "Compare-and-swap conflict. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn put_key(
     State(state): State<AppState>,
@@ -59,11 +63,14 @@ pub async fn put_key(
     Ok(edited(state.console.keys.put_key(&permit, &put).await?))
 }
 
-/// Takes a key away if it is still as it was seen.
+/// Delete a key
+///
+/// The key is deleted only if its `mod_revision` equals `seen`.
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}/keys/value", tag = "keys",
     params(("id" = ClusterId, Path), DeleteQuery), responses(
         (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer, description = "Somebody else was faster; nothing was changed, and `theirs` is what is there."),
+        (status = 409, body = EditAnswer,
+            description = "Compare-and-swap conflict. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn delete_key(
     State(state): State<AppState>,
@@ -76,8 +83,10 @@ pub async fn delete_key(
     Ok(edited(state.console.keys.delete_key(&permit, &delete).await?))
 }
 
-/// Brings two changes of one text together, line by line, as after a lost race. Nothing is read or written: what comes out is for the
-/// next change of the value.
+/// Merge two edits of a value
+///
+/// Performs a line-based three-way merge, for example after a write conflict. No key is read or written. Use the result in
+/// your next write.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/merge", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = MergeQuery, responses((status = 200, body = Merged)))]
 pub async fn merge_key_values(
@@ -90,11 +99,14 @@ pub async fn merge_key_values(
     Ok(Json(state.console.keys.merge_values(&permit, &query).await?))
 }
 
-/// Renames a key, or copies it with `keep`, in one transaction; its lease goes along.
+/// Rename or copy a key
+///
+/// Runs in one transaction. Set `keep` to copy the key. The new key is attached to the same lease.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/move", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = MoveKey, responses(
         (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer, description = "Somebody else was faster; nothing was changed, and `theirs` is what is there."),
+        (status = 409, body = EditAnswer,
+            description = "Compare-and-swap conflict. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn move_key(
     State(state): State<AppState>,
@@ -113,11 +125,12 @@ pub async fn move_key(
     Ok(edited(console.keys.move_key(&from, &to, &asked).await?))
 }
 
-/// Makes a key what it was at a revision.
+/// Restore a key to an earlier revision
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/restore", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = RestoreKey, responses(
         (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer, description = "Somebody else was faster; nothing was changed, and `theirs` is what is there."),
+        (status = 409, body = EditAnswer,
+            description = "Compare-and-swap conflict. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn restore_key(
     State(state): State<AppState>,
@@ -129,7 +142,9 @@ pub async fn restore_key(
     Ok(edited(state.console.keys.restore_key(&permit, &restore).await?))
 }
 
-/// Changes that the console can take back, newest first.
+/// List key changes that can be undone
+///
+/// Sorted newest first.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/undos", tag = "keys", params(("id" = ClusterId, Path)),
     responses((status = 200, body = Vec<KeyUndo>)))]
 pub async fn list_key_undos(
@@ -141,11 +156,14 @@ pub async fn list_key_undos(
     Ok(Json(state.console.keys.key_undos(&permit).await?))
 }
 
-/// Takes a change back if the key is still as the change left it.
+/// Undo a key change
+///
+/// Succeeds only if the key has not been modified since the change.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/undos/{undo}", tag = "keys",
     params(("id" = ClusterId, Path), ("undo" = KeyUndoId, Path)), responses(
         (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer, description = "The key changed since; nothing was changed now, and `theirs` is what is there."),
+        (status = 409, body = EditAnswer,
+            description = "The key was modified after this change. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn undo_key_edit(
     State(state): State<AppState>,

@@ -29,16 +29,16 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ExportedQuery {
-    /// Keys that start so; all without it.
+    /// Key prefix. Default: all keys.
     #[serde(default)]
     #[param(value_type = Option<Key>)]
     pub prefix: String,
-    /// `ndjson`, `json`, `yaml`, or `etcdctl` for what `etcdctl get -w json` prints.
+    /// `ndjson`, `json`, `yaml`, or `etcdctl` (the output format of `etcdctl get -w json`).
     #[param(value_type = Option<String>)]
     pub format: Option<String>,
-    /// As they were at this revision; now, without it.
+    /// Revision to export. Default: the current revision.
     pub revision: Option<Wide>,
-    /// With the values of masked keys; leaves an audit row.
+    /// Include masked values. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
 }
@@ -56,8 +56,10 @@ impl ExportedQuery {
     }
 }
 
-/// Keys and values below a prefix as a file, streamed at one revision. `Quorate-Revision` names it, `Quorate-Keys` says how many
-/// keys are in the file, `Quorate-Left-Out` how many are not because their values are masked.
+/// Export keys
+///
+/// Streams the keys and values under a prefix at a single revision. `Quorate-Revision` is that revision, `Quorate-Keys` is
+/// the number of exported keys, and `Quorate-Left-Out` is the number of keys omitted because their values are masked.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/export", tag = "keys",
     params(("id" = ClusterId, Path), ExportedQuery),
     responses((status = 200, body = [u8], content_type = "application/x-ndjson",
@@ -79,9 +81,11 @@ pub struct FileKeyQuery {
     key: Key,
 }
 
-/// Upload a file of keys for preview and import. The body is the file, optionally compressed with gzip: at most 512 MiB and
-/// ten million keys, or 64 MiB for YAML, JSON maps, `.env` and properties. `parsed` in the response has the format and any
-/// warnings. An unrecognized or invalid file is refused with a message at `file`.
+/// Upload a key file
+///
+/// Stores a file for preview and import. The body is the file, optionally compressed with gzip: at most 512 MiB and ten
+/// million keys, or 64 MiB for YAML, JSON maps, `.env` and properties. `parsed` in the response has the format and any
+/// warnings. An unrecognized or invalid file is rejected with an error for the field `file`.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/files", tag = "keys",
     params(("id" = ClusterId, Path), UploadQuery),
     request_body(content = [u8], content_type = "application/octet-stream"),
@@ -96,8 +100,9 @@ pub async fn upload_key_file(
     Ok((StatusCode::CREATED, Json(kept(&state, &caller.0, id, &query, body).await?)))
 }
 
-/// The files of keys that the console keeps: those that were uploaded, and what was under keys before operations changed them or their lease
-/// was revoked.
+/// List stored key files
+///
+/// Includes uploaded files and the values saved before an operation changed keys or a lease was revoked.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/files", tag = "keys", params(("id" = ClusterId, Path)),
     responses((status = 200, body = Vec<KeyFile>)))]
 pub async fn list_key_files(
@@ -109,8 +114,10 @@ pub async fn list_key_files(
     Ok(Json(state.console.keys.key_files(&permit).await?))
 }
 
-/// A kept file as NDJSON, streamed. `Quorate-Keys` says how many keys are in it, `Quorate-Left-Out` how many are not, because their
-/// values are masked or the caller may not read them.
+/// Download a key file
+///
+/// Streams the file as NDJSON. `Quorate-Keys` is the number of keys included. `Quorate-Left-Out` is the number of keys
+/// omitted because their values are masked or the caller cannot read them.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/files/{file}", tag = "keys",
     params(("id" = ClusterId, Path), ("file" = KeyFileId, Path), DownloadQuery),
     responses((status = 200, body = [u8], content_type = "application/x-ndjson",
@@ -124,7 +131,9 @@ pub async fn get_key_file(
     downloaded(&state, &caller.0, id, &file, &query).await
 }
 
-/// Drops a kept file before its time is over; not while an operation needs it.
+/// Delete a key file
+///
+/// Deletes the file before it expires. Fails while an operation needs the file.
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}/keys/files/{file}", tag = "keys",
     params(("id" = ClusterId, Path), ("file" = KeyFileId, Path)), responses((status = 204)))]
 pub async fn drop_key_file(
@@ -137,7 +146,7 @@ pub async fn drop_key_file(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// How the value of a key in a kept file differs from what is there now.
+/// Compare a value in a key file with the current value
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/files/{file}/diff", tag = "keys",
     params(("id" = ClusterId, Path), ("file" = KeyFileId, Path), FileKeyQuery),
     responses((status = 200, body = ValueDiff)))]
@@ -151,8 +160,10 @@ pub async fn get_key_file_diff(
     Ok(Json(state.console.keys.import_diff(&permit, &file, &key).await?))
 }
 
-/// What an import of a kept file would do now, a part of the file an answer. Ask again with `from` until there is no `next`, and add up.
-/// Changes nothing.
+/// Preview a key import
+///
+/// Each response covers part of the file. Repeat the request with `from` until there is no `next`, and add up the counts.
+/// Nothing is changed.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/files/{file}/preview", tag = "keys",
     params(("id" = ClusterId, Path), ("file" = KeyFileId, Path)),
     request_body = PreviewQuery, responses((status = 200, body = ImportPreview)))]
@@ -166,8 +177,10 @@ pub async fn preview_key_import(
     Ok(Json(state.console.keys.preview_import(&permit, &file, &query).await?))
 }
 
-/// What differs between two clusters, two revisions or two prefixes, a slice an answer. Ask again with `after`, `revision` and
-/// `other_revision` of the answer until there is no `next`.
+/// Compare keys
+///
+/// Compares two clusters, revisions or prefixes. Each response covers a range of keys. Repeat the request with `after`,
+/// `revision` and `other_revision` from the response until there is no `next`.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/compare", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = CompareQuery, responses((status = 200, body = ComparePage)))]
 pub async fn compare_keys(
@@ -184,7 +197,9 @@ pub async fn compare_keys(
     Ok(Json(state.console.keys.compare_keys(&here, &there, &query).await?))
 }
 
-/// How the values of a key differ between two clusters, two revisions or two names.
+/// Compare two values
+///
+/// Compares a key's value across two clusters, revisions or key names.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/compare/value", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = CompareValueQuery, responses((status = 200, body = ValueDiff)))]
 pub async fn compare_key_values(

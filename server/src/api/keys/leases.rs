@@ -22,14 +22,16 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct LeasesQuery {
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub after: Option<LeaseId>,
-    /// How many: at most 500, and 100 without it.
+    /// Page size, at most 500. Default: 100.
     #[serde(default)]
     pub limit: u32,
 }
 
-/// Leases of a cluster by id, each with the first of its keys.
+/// List leases
+///
+/// Sorted by ID. Each lease includes its first attached keys.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/leases", tag = "leases", params(("id" = ClusterId, Path), LeasesQuery),
     responses((status = 200, body = LeasePage)))]
 pub async fn list_leases(
@@ -42,7 +44,7 @@ pub async fn list_leases(
     Ok(Json(state.console.keys.leases(&permit, query.after, query.limit).await?))
 }
 
-/// One lease with its keys: what would go with it.
+/// Get a lease and its attached keys
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/leases/{lease}", tag = "leases",
     params(("id" = ClusterId, Path), ("lease" = LeaseId, Path)), responses((status = 200, body = Lease)))]
 pub async fn get_lease(
@@ -54,7 +56,7 @@ pub async fn get_lease(
     Ok(Json(state.console.keys.lease(&permit, lease).await?))
 }
 
-/// Makes a lease.
+/// Grant a lease
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/leases", tag = "leases", params(("id" = ClusterId, Path)),
     request_body = GrantLease, responses((status = 201, body = Lease)))]
 pub async fn grant_lease(
@@ -67,7 +69,9 @@ pub async fn grant_lease(
     Ok((StatusCode::CREATED, Json(state.console.keys.grant_lease(&permit, &grant).await?)))
 }
 
-/// Gives a lease its whole time again, once.
+/// Renew a lease
+///
+/// Resets the TTL once.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/leases/{lease}/keep-alive", tag = "leases",
     params(("id" = ClusterId, Path), ("lease" = LeaseId, Path)), responses((status = 200, body = Lease)))]
 pub async fn keep_lease_alive(
@@ -79,7 +83,9 @@ pub async fn keep_lease_alive(
     Ok(Json(state.console.keys.keep_lease_alive(&permit, lease).await?))
 }
 
-/// Ends a lease; its keys go with it. What is under them is kept as a file of keys for seven days, which can be imported.
+/// Revoke a lease
+///
+/// Deletes the attached keys. Their values are saved for seven days in a key file that you can import.
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}/leases/{lease}", tag = "leases",
     params(("id" = ClusterId, Path), ("lease" = LeaseId, Path)), responses((status = 204)))]
 pub async fn revoke_lease(

@@ -12,7 +12,9 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{UserId, keys::KeyRule};
 
-/// Which keys a user may see and change; none means what the role may.
+/// List a user's key rules
+///
+/// The rules define which keys the user can read and write. Without rules, the user's role applies.
 #[utoipa::path(get, path = "/api/v1/users/{id}/key-rules", tag = "users", params(("id" = UserId, Path)),
     responses((status = 200, body = Vec<KeyRule>)))]
 pub async fn list_key_rules(
@@ -24,7 +26,7 @@ pub async fn list_key_rules(
     Ok(Json(state.console.keys.key_rules(&permit, &id).await?))
 }
 
-/// Replaces these rules.
+/// Replace a user's key rules
 #[utoipa::path(put, path = "/api/v1/users/{id}/key-rules", tag = "users", params(("id" = UserId, Path)),
     request_body = Vec<KeyRule>, responses((status = 204)))]
 pub async fn set_key_rules(

@@ -17,18 +17,20 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-/// Where values are measured.
+/// Range of keys whose value sizes are measured.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ScanSizes {
-    /// Below this prefix; everywhere without it.
+    /// Key prefix. Default: all keys.
     pub prefix: Key,
-    /// The `next` of the answer before.
+    /// The `next` value of the previous response.
     pub after: Option<Key>,
 }
 
-/// Searches keys, and values with `in_values`, which takes the right to read them. Ask again with `after` until there is no
-/// `next`.
+/// Search keys
+///
+/// Set `in_values` to search values too, which requires permission to read them. Repeat the request with `after` until
+/// there is no `next`.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/search", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = KeySearch, responses((status = 200, body = SearchPage)))]
 pub async fn search_keys(
@@ -45,8 +47,10 @@ pub async fn search_keys(
     Ok(Json(state.console.keys.search_keys(&permit, &search).await?))
 }
 
-/// Measures values, up to 16 MiB of them an answer; pages and searches show the sizes from then on. Ask again with `after`
-/// until there is no `next`.
+/// Measure value sizes
+///
+/// Each request reads up to 16 MiB of values. Key lists and searches then include the sizes. Repeat the request with
+/// `after` until there is no `next`.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/sizes", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = ScanSizes, responses((status = 200, body = SearchPage)))]
 pub async fn scan_key_sizes(

@@ -33,14 +33,14 @@ pub struct ShownQuery {
     /// The key.
     #[param(value_type = Key)]
     pub key: String,
-    /// As it was at this revision; now, without it.
+    /// Revision to read. Default: the current revision.
     pub revision: Option<Wide>,
-    /// How it is shown; as it is detected, without it.
+    /// Display format. Default: detected automatically.
     pub form: Option<Form>,
-    /// All of it, not only the beginning.
+    /// Return the full value without truncation.
     #[serde(default)]
     pub all: bool,
-    /// Show a value that is masked; leaves an audit row.
+    /// Reveal a masked value. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
 }
@@ -52,9 +52,9 @@ pub struct RawQuery {
     /// The key.
     #[param(value_type = Key)]
     pub key: String,
-    /// As it was at this revision; now, without it.
+    /// Revision to read. Default: the current revision.
     pub revision: Option<Wide>,
-    /// Send a value that is masked; leaves an audit row.
+    /// Reveal a masked value. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
 }
@@ -66,15 +66,15 @@ pub struct ChangesQuery {
     /// The key.
     #[param(value_type = Key)]
     pub key: String,
-    /// Changes before this revision; the newest ones, without it.
+    /// Return changes before this revision. Default: the most recent changes.
     pub before: Option<Wide>,
-    /// How many; at most 200.
+    /// Page size, at most 200.
     #[serde(default = "page")]
     pub limit: u32,
-    /// Show values that are masked; leaves an audit row.
+    /// Reveal masked values. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
-    /// Give etcd a minute instead of some seconds to tell what was before the key was made last.
+    /// Wait up to one minute, instead of a few seconds, for history from before the key was last created.
     #[serde(default)]
     pub patient: bool,
 }
@@ -90,11 +90,11 @@ pub struct TwoQuery {
     /// The key.
     #[param(value_type = Key)]
     pub key: String,
-    /// As it was at this revision.
+    /// Revision to compare from.
     pub from: Wide,
-    /// Against this revision; now, without it.
+    /// Revision to compare to. Default: the current revision.
     pub to: Option<Wide>,
-    /// Compare values that are masked; leaves an audit row.
+    /// Compare masked values. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
 }
@@ -117,7 +117,9 @@ async fn reader(
     Ok(state.console.auth.permit(&caller.0, Scope::Keys(cluster, key.0.clone())).await?)
 }
 
-/// A value in a form for the eye, with what is known of its key. Take it from `/keys/value/raw` to have its bytes.
+/// Get a formatted value
+///
+/// Includes the key's metadata. For the raw bytes, use `/keys/value/raw`.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/value", tag = "keys",
     params(("id" = ClusterId, Path), ShownQuery), responses((status = 200, body = ValueView)))]
 pub async fn get_key_value(
@@ -132,16 +134,18 @@ pub async fn get_key_value(
     Ok(Json(state.console.keys.value(&permit, &query).await?))
 }
 
-/// The bytes of a value. The `ETag` is the `mod_revision` of its key.
+/// Get a raw value
+///
+/// The `ETag` is the key's `mod_revision`.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/value/raw", tag = "keys",
     params(
         ("id" = ClusterId, Path), RawQuery,
-        ("If-None-Match" = Option<String>, Header, description = "The `ETag` of an answer before."),
+        ("If-None-Match" = Option<String>, Header, description = "The `ETag` of an earlier response."),
     ),
     responses(
         (status = 200, body = [u8], content_type = "application/octet-stream",
             headers(("ETag" = String, description = "The `mod_revision` in quotes."))),
-        (status = 304, description = "It did not change since."),
+        (status = 304, description = "Not modified."),
     ))]
 pub async fn get_key_value_raw(
     State(state): State<AppState>,
@@ -164,7 +168,9 @@ pub async fn get_key_value_raw(
     Ok(([(header::ETAG, tag)], attachment(&query.key, bytes)).into_response())
 }
 
-/// What a key was, newest first, back to where etcd was compacted.
+/// Get the history of a key
+///
+/// Sorted newest first, back to the compaction revision.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/history", tag = "keys",
     params(("id" = ClusterId, Path), ChangesQuery), responses((status = 200, body = HistoryPage)))]
 pub async fn get_key_history(
@@ -179,7 +185,9 @@ pub async fn get_key_history(
     Ok(Json(state.console.keys.key_history(&permit, &query).await?))
 }
 
-/// How two revisions of a key differ, line by line.
+/// Compare two revisions of a key
+///
+/// Returns a line-based diff.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/diff", tag = "keys",
     params(("id" = ClusterId, Path), TwoQuery), responses((status = 200, body = ValueDiff)))]
 pub async fn get_key_diff(
@@ -194,7 +202,10 @@ pub async fn get_key_diff(
     Ok(Json(state.console.keys.value_diff(&permit, &query).await?))
 }
 
-/// What each member says of a key, asked by itself: revision, size and digest, and whether they agree.
+/// Compare a key across members
+///
+/// Reads the key from each member separately. Returns each member's revision, size and checksum, and whether the members
+/// agree.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/every-member", tag = "keys",
     params(("id" = ClusterId, Path), OneQuery), responses((status = 200, body = EveryMember)))]
 pub async fn get_key_on_every_member(
@@ -205,7 +216,7 @@ pub async fn get_key_on_every_member(
 ) -> Result<Json<EveryMember>, ApiProblem> {
     let key = written("key", &query.key)?;
     if key.is_empty() {
-        return Err(Problem::field("key", "Give a key").into());
+        return Err(Problem::field("key", "A key is required").into());
     }
     let permit = reader(&state, &caller, id, &key).await?;
     Ok(Json(state.console.keys.every_member(&permit).await?))
@@ -215,14 +226,16 @@ pub async fn get_key_on_every_member(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct WatchQuery {
-    /// Keys that start with this; all without it.
+    /// Key prefix. Default: all keys.
     #[serde(default)]
     #[param(value_type = Option<Key>)]
     pub prefix: String,
 }
 
-/// Changes of keys as server-sent events, from now on; each event's data is a `LiveMessage`. It says what it missed, and goes on
-/// by itself when a member dies or etcd is compacted.
+/// Watch keys
+///
+/// Streams new changes as server-sent events. The data of each event is a `LiveMessage`. The stream reports missed changes
+/// and resumes automatically after a member failure or a compaction.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/watch", tag = "keys", params(("id" = ClusterId, Path), WatchQuery),
     responses((status = 200, content_type = "text/event-stream", body = String)))]
 pub async fn watch_keys(
