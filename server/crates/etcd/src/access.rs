@@ -66,7 +66,7 @@ impl Material {
     /// # Errors
     /// The text is another one; its content is not in the message.
     pub fn read(text: &SecretString) -> Result<Self, String> {
-        serde_json::from_str(text.expose_secret()).map_err(|_| "what is sealed is no access to a cluster".to_owned())
+        serde_json::from_str(text.expose_secret()).map_err(|_| "the stored cluster credentials are invalid".to_owned())
     }
 
     /// Checks all of it.
@@ -77,8 +77,8 @@ impl Material {
         let user = self.user.trim();
         let login = match (user.is_empty(), self.password.expose_secret().is_empty()) {
             (true, true) => None,
-            (true, false) => return Err(bad("user", "Give the user whose password this is")),
-            (false, true) => return Err(bad("password", format!("Give the password of {user}"))),
+            (true, false) => return Err(bad("user", "Enter the user name for this password")),
+            (false, true) => return Err(bad("password", format!("Enter the password for {user}"))),
             (false, false) => Some(Arc::new(Login { user: user.to_owned(), password: self.password.clone() })),
         };
         let tls = self.tls()?.map(Arc::new);
@@ -88,19 +88,19 @@ impl Material {
     fn tls(&self) -> Result<Option<ClientConfig>, BadMaterial> {
         let (certificate, key) = (self.certificate.trim(), self.key.expose_secret().trim());
         match (certificate.is_empty(), key.is_empty()) {
-            (true, false) => return Err(bad("certificate", "Give the certificate that this key belongs to")),
-            (false, true) => return Err(bad("key", "Give the private key of the client certificate")),
+            (true, false) => return Err(bad("certificate", "Provide the client certificate for this private key")),
+            (false, true) => return Err(bad("key", "Provide the private key of the client certificate")),
             _ => {}
         }
         if self.ca.trim().is_empty() {
             return match certificate.is_empty() {
                 true => Ok(None),
-                false => Err(bad("ca", "Give the certificate of the authority that signed the members' certificates")),
+                false => Err(bad("ca", "Provide the CA certificate that signed the members' certificates")),
             };
         }
         let mut roots = RootCertStore::empty();
         for authority in certificates("ca", &self.ca)? {
-            roots.add(authority).map_err(|e| bad("ca", format!("This certificate cannot be used: {e}")))?;
+            roots.add(authority).map_err(|e| bad("ca", format!("Invalid CA certificate: {e}")))?;
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
@@ -116,13 +116,13 @@ impl Material {
             return Ok(full_handshakes(config.with_no_client_auth()));
         }
         let chain = certificates("certificate", certificate)?;
-        let no_key = "This is no private key in PEM that is not itself encrypted: it starts with “-----BEGIN … PRIVATE KEY-----”";
+        let no_key = "Expected an unencrypted PEM private key, starting with “-----BEGIN … PRIVATE KEY-----”";
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| bad("key", no_key))?;
         let paired = config.with_client_auth_cert(chain, key).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
-                bad("key", "This key belongs to another certificate than the one given")
+                bad("key", "The private key does not match the certificate")
             }
-            other => bad("certificate", format!("This pair cannot be used: {other}")),
+            other => bad("certificate", format!("Invalid certificate or private key: {other}")),
         });
         paired.map(full_handshakes)
     }
@@ -132,7 +132,7 @@ fn certificates(field: &'static str, pem: &str) -> Result<Vec<CertificateDer<'st
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(bad(field, "This is no certificate in PEM: it starts with “-----BEGIN CERTIFICATE-----”")),
+        _ => Err(bad(field, "Expected a PEM certificate, starting with “-----BEGIN CERTIFICATE-----”")),
     }
 }
 
@@ -188,23 +188,23 @@ pub(crate) fn tls_words(error: &rustls::Error) -> Option<String> {
     use rustls::{AlertDescription as Alert, CertificateError as Bad, Error};
     let words = match error {
         Error::InvalidCertificate(bad) => match bad {
-            Bad::UnknownIssuer | Bad::BadSignature => "its certificate is not signed by the CA that was given",
-            Bad::Expired | Bad::ExpiredContext { .. } => "its certificate has expired",
-            Bad::NotValidYet | Bad::NotValidYetContext { .. } => "its certificate is not valid yet: compare the clocks",
+            Bad::UnknownIssuer | Bad::BadSignature => "the server certificate is not signed by the configured CA",
+            Bad::Expired | Bad::ExpiredContext { .. } => "the server certificate has expired",
+            Bad::NotValidYet | Bad::NotValidYetContext { .. } => "the server certificate is not yet valid: check the clocks",
             Bad::NotValidForName | Bad::NotValidForNameContext { .. } => {
-                "its certificate does not name the host of this URL"
+                "the server certificate is not valid for the host in this URL"
             }
-            _ => return Some(format!("its certificate is not acceptable: {bad}")),
+            _ => return Some(format!("invalid server certificate: {bad}")),
         },
-        Error::AlertReceived(Alert::CertificateRequired) => "it wants a client certificate, and none was given",
+        Error::AlertReceived(Alert::CertificateRequired) => "the server requires a client certificate, but none is configured",
         Error::AlertReceived(
             Alert::BadCertificate | Alert::UnknownCA | Alert::CertificateUnknown | Alert::DecryptError,
-        ) => "it does not accept the client certificate (or wants one): its trusted CA is another",
+        ) => "the client certificate is missing or not signed by a CA that the server trusts",
         Error::AlertReceived(Alert::CertificateExpired) => "the client certificate has expired",
         Error::AlertReceived(Alert::UnsupportedCertificate) => {
-            "it does not accept the client certificate: it is not made for clients"
+            "the server rejected the client certificate: it is not valid for client authentication"
         }
-        Error::InvalidMessage(_) => "it does not speak TLS at this port: use http://, or another port",
+        Error::InvalidMessage(_) => "the server does not use TLS on this port: use http:// or another port",
         _ => return None,
     };
     Some(words.to_owned())
@@ -233,7 +233,7 @@ mod tests {
         let access = whole.access().expect("fits");
         assert!(access.has_tls() && !access.has_login());
         let swapped = Material { key: other.key.as_str().into(), ..whole.clone() };
-        assert!(refused(&swapped).1.contains("another certificate"));
+        assert!(refused(&swapped).1.contains("does not match the certificate"));
         assert_eq!(refused(&Material { key: "".into(), ..whole.clone() }).0, "key");
         assert_eq!(refused(&Material { key: "-----BEGIN".into(), ..whole.clone() }).0, "key");
         assert_eq!(refused(&Material { certificate: String::new(), ..whole.clone() }).0, "certificate");

@@ -153,7 +153,7 @@ impl MemberClient {
     /// [`EtcdError`].
     pub async fn health(&self, deadline: Duration) -> Result<HealthAnswer, EtcdError> {
         let body = bounded(deadline, http::get(&self.shared.endpoint, "/health?serializable=true")).await?;
-        serde_json::from_str(&body).map_err(|e| EtcdError::Malformed(format!("its health answer: {e}")))
+        serde_json::from_str(&body).map_err(|e| EtcdError::Malformed(format!("health check: {e}")))
     }
 
     /// Connects as a new client would. If that fails, the open connection is dropped, so that the next call reports the cause.
@@ -223,7 +223,7 @@ impl MemberClient {
         let (user, password) = (login.user.clone(), login.password.expose_secret().to_owned());
         let reply = etcd.auth_client().authenticate(user, password).await?;
         let mut token = HeaderValue::from_str(reply.token())
-            .map_err(|_| EtcdError::Malformed("a token that fits in no header".into()))?;
+            .map_err(|_| EtcdError::Malformed("the auth token is not a valid header value".into()))?;
         token.set_sensitive(true);
         self.state().token = Some(token.clone());
         Ok(Some(token))

@@ -87,7 +87,7 @@ impl Sum {
             reply.pairs.iter().for_each(|pair| self.pair(pair));
             self
         });
-        added.await.map_err(|error| EtcdError::Malformed(format!("the console failed at it ({error})")))
+        added.await.map_err(|error| EtcdError::Malformed(format!("internal console error ({error})")))
     }
 
     fn pair(&mut self, pair: &Pair) {

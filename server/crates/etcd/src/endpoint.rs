@@ -65,15 +65,15 @@ impl MemberEndpoint {
     /// The URL, checked.
     fn uri(&self) -> Result<Uri, EtcdError> {
         let bad = |reason: &str| EtcdError::BadUrl { url: self.url.clone(), reason: reason.to_owned() };
-        let uri: Uri = self.url.parse().map_err(|_| bad("it cannot be read"))?;
+        let uri: Uri = self.url.parse().map_err(|_| bad("the syntax is invalid"))?;
         match uri.scheme_str() {
             Some("http") => {}
             Some("https") if self.access.has_tls() => {}
-            Some("https") => return Err(bad("it speaks TLS, and no CA certificate was given for this cluster")),
-            _ => return Err(bad("it must start with http:// or https://")),
+            Some("https") => return Err(bad("https:// requires a CA certificate, but none is configured for this cluster")),
+            _ => return Err(bad("the scheme must be http:// or https://")),
         }
         if uri.host().is_none_or(str::is_empty) {
-            return Err(bad("it names no host"));
+            return Err(bad("the host is missing"));
         }
         Ok(uri)
     }
@@ -145,12 +145,12 @@ impl MemberEndpoint {
         config.alpn_protocols = vec![protocol.to_vec()];
         let name = ServerName::try_from(host).map_err(|_| EtcdError::BadUrl {
             url: self.url.clone(),
-            reason: "its host is no name that a certificate can have".into(),
+            reason: "the host is not a valid TLS server name".into(),
         })?;
         match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
             Ok(secured) => Ok(Box::new(secured)),
             Err(e) if matches!(e.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
-                let reason = "it ends the connection where TLS begins: it seems not to speak TLS at this port".into();
+                let reason = "the connection was closed during the TLS handshake: the server may not use TLS on this port".into();
                 Err(EtcdError::Unreachable { reason, source: Box::new(e) })
             }
             Err(e) => Err(EtcdError::unreachable(Box::new(e))),

@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 #[derive(Debug, thiserror::Error)]
 pub enum EtcdError {
     /// The URL cannot be dialled; nothing was tried.
-    #[error("{url:?} is not usable as a client URL: {reason}")]
+    #[error("invalid client URL {url:?}: {reason}")]
     BadUrl {
         /// As given.
         url: String,
@@ -26,22 +26,22 @@ pub enum EtcdError {
         source: Box<dyn Error + Send + Sync>,
     },
     /// The answer did not come in time. A write may still have happened.
-    #[error("no answer within {}", seconds(*deadline))]
+    #[error("timed out after {}", seconds(*deadline))]
     Deadline {
         /// What was allowed.
         deadline: Duration,
     },
     /// The member answers and follows no leader: it cannot write or read linearizably.
-    #[error("the member follows no leader")]
+    #[error("the member has no leader")]
     NoLeader,
     /// The member answers and waited in vain for a majority of the voters. A write may still happen.
-    #[error("a majority of the voters did not answer the member: {message}")]
+    #[error("the member could not reach a quorum: {message}")]
     NoMajority {
         /// In etcd's words.
         message: String,
     },
     /// etcd said no.
-    #[error("etcd refused: {message}")]
+    #[error("etcd rejected the request: {message}")]
     Refused {
         /// gRPC's code.
         code: Code,
@@ -49,7 +49,7 @@ pub enum EtcdError {
         message: String,
     },
     /// The answer lacks what it must have; not an etcd, or one from the future.
-    #[error("the answer is not one of etcd's: {0}")]
+    #[error("invalid response from etcd: {0}")]
     Malformed(String),
 }
 
@@ -213,7 +213,7 @@ fn reason(error: &(dyn Error + 'static)) -> String {
         if let Some(hyper) = e.downcast_ref::<hyper::Error>()
             && (hyper.is_closed() || hyper.is_canceled() || hyper.is_incomplete_message())
         {
-            last = "the connection broke".to_owned();
+            last = "connection lost".to_owned();
         }
         cause = e.source();
     }
@@ -225,10 +225,10 @@ fn reason(error: &(dyn Error + 'static)) -> String {
 
 /// Reasons of [`EtcdError::Unreachable`] with which nothing was sent.
 const NEVER_SENT: [&str; 4] = [REFUSED, NO_ROUTE, NO_CONNECTION, NO_TUNNEL];
-const REFUSED: &str = "connection refused: nothing listens there";
-const NO_ROUTE: &str = "no route to the host";
-const NO_CONNECTION: &str = "no connection in time";
-const NO_TUNNEL: &str = "the tunnel to it is gone";
+const REFUSED: &str = "connection refused";
+const NO_ROUTE: &str = "no route to host";
+const NO_CONNECTION: &str = "connection timed out";
+const NO_TUNNEL: &str = "the SSH tunnel is closed";
 
 fn io_words(kind: io::ErrorKind) -> Option<&'static str> {
     Some(match kind {
@@ -240,7 +240,7 @@ fn io_words(kind: io::ErrorKind) -> Option<&'static str> {
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::BrokenPipe
         | io::ErrorKind::NotConnected
-        | io::ErrorKind::UnexpectedEof => "the connection broke",
+        | io::ErrorKind::UnexpectedEof => "connection lost",
         _ => return None,
     })
 }
@@ -269,7 +269,7 @@ mod tests {
         let dead = Status::from_error(Box::new(io::Error::from(io::ErrorKind::ConnectionRefused)));
         let error = EtcdError::from(dead);
         assert!(error.is_silence());
-        assert_eq!(error.to_string(), "connection refused: nothing listens there");
+        assert_eq!(error.to_string(), "connection refused");
     }
 
     fn broken(kind: io::ErrorKind) -> EtcdError {
@@ -297,6 +297,6 @@ mod tests {
     #[test]
     fn deadlines_read_as_a_person_would_say_them() {
         let text = |ms| EtcdError::Deadline { deadline: Duration::from_millis(ms) }.to_string();
-        assert_eq!((text(1000).as_str(), text(250).as_str()), ("no answer within 1 s", "no answer within 250 ms"));
+        assert_eq!((text(1000).as_str(), text(250).as_str()), ("timed out after 1 s", "timed out after 250 ms"));
     }
 }

@@ -44,7 +44,7 @@ pub(crate) async fn get(endpoint: &MemberEndpoint, path: &str) -> Result<String,
         let code = reply.status();
         let body = Limited::new(reply.into_body(), CAP).collect().await.map_err(EtcdError::unreachable)?.to_bytes();
         if body.is_empty() || code.is_redirection() || code == http::StatusCode::NOT_FOUND {
-            return Err(EtcdError::Malformed(format!("{path} answered {code}")));
+            return Err(EtcdError::Malformed(format!("{path} returned HTTP {code}")));
         }
         Ok(String::from_utf8_lossy(&body).into_owned())
     };

@@ -79,7 +79,7 @@ impl MemberClient {
             let mut client = etcd.watch_client().max_decoding_message_size(ANSWER_MAX);
             let mut stream = client.watch(from, Some(options)).await?;
             let first = stream.message().await?;
-            let first = first.ok_or_else(|| EtcdError::Malformed("a watch that ends before it begins".into()))?;
+            let first = first.ok_or_else(|| EtcdError::Malformed("the watch stream closed before the watch was created".into()))?;
             let refused = first.canceled().then(|| (first.compact_revision(), first.cancel_reason().to_owned()));
             Ok((stream, refused))
         });
@@ -99,7 +99,7 @@ impl KeyWatch {
     pub async fn next(&mut self) -> Result<News, WatchEnd> {
         let message = self.stream.message().await.map_err(|e| WatchEnd::Broken(e.into()))?;
         let Some(answer) = message else {
-            return Err(WatchEnd::Broken(EtcdError::refused_watch("the member ended the watch".into())));
+            return Err(WatchEnd::Broken(EtcdError::refused_watch("the member closed the watch".into())));
         };
         if answer.canceled() {
             return Err(match answer.compact_revision() {

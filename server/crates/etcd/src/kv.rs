@@ -185,7 +185,7 @@ pub struct Changed {
 
 /// The revision in a header.
 pub(crate) fn revision(header: Option<&ResponseHeader>) -> Result<i64, EtcdError> {
-    Ok(header.ok_or_else(|| EtcdError::Malformed("an answer without header".into()))?.revision())
+    Ok(header.ok_or_else(|| EtcdError::Malformed("missing response header".into()))?.revision())
 }
 
 fn kv(etcd: &Client) -> etcd_client::KvClient {

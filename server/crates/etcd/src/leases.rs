@@ -66,7 +66,7 @@ impl MemberClient {
             };
             keeper.keep_alive().await?;
             let answer = answers.message().await?;
-            Ok(answer.ok_or_else(|| EtcdError::Malformed("no answer to a keep-alive".into()))?.ttl())
+            Ok(answer.ok_or_else(|| EtcdError::Malformed("missing keep-alive response".into()))?.ttl())
         })
         .await
     }

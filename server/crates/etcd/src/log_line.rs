@@ -115,124 +115,128 @@ struct Known {
 const KNOWN: [Known; 19] = [
     Known {
         phrase: "request sent was ignored",
-        cause: "A peer drops what this member sends, because the two hold data of different clusters: the host was \
-                installed anew with another token, or its data directory came from elsewhere.",
-        advice: "Find the member whose cluster id differs from the others' and replace it.",
+        cause: "A peer ignores this member's requests because their cluster IDs differ. The host was reinstalled with \
+         another cluster token, or its data directory came from another cluster.",
+        advice: "Find the member whose cluster ID differs from the others and replace it.",
         remedy: Some(Remedy::Members),
     },
     Known {
         phrase: "cluster ID mismatch",
-        cause: "Somebody who belongs to another cluster speaks to this member's peer port: usually a removed member that \
-                was started again, or one whose data directory was made for another cluster.",
-        advice: "Look which address it comes from. Replace it if it belongs here; stop its etcd if it does not.",
+        cause: "A member of another cluster is connecting to this member's peer port. This is usually a removed \
+         member that was restarted, or a member with a data directory from another cluster.",
+        advice: "Check the source address. If that member belongs to this cluster, replace it. Otherwise, stop its etcd.",
         remedy: Some(Remedy::Members),
     },
     Known {
         phrase: "too many learner members",
-        cause: "etcd takes one learner at a time, and there is one already.",
-        advice: "Promote it, or remove it, and add the next one then.",
+        cause: "etcd allows one learner at a time, and the cluster already has a learner.",
+        advice: "Promote or remove the existing learner before you add another.",
         remedy: Some(Remedy::Members),
     },
     Known {
         phrase: "slow fdatasync",
-        cause: "The disk took more than a second to store the log. Every write of the cluster waits for that.",
-        advice: "Measure the disk on the host's page. Move the data directory to a local SSD, or what else writes to it \
-                 elsewhere; on a slow disk a longer election timeout keeps the leader.",
+        cause: "Syncing the WAL to disk took more than one second. This delays every write to the cluster.",
+        advice: "Measure disk latency on the host's page. Move the data directory to a local SSD, or move other \
+         workloads off the disk. On a slow disk, a longer election timeout prevents leader changes.",
         remedy: Some(Remedy::Host),
     },
     Known {
         phrase: "heartbeat on time",
-        cause: "The leader is too busy, or its disk too slow, to tell the others in time that it lives; they may elect \
-                another one.",
-        advice: "Look at the disk and the processor of its host. If it stays so, raise heartbeat and election timeout.",
+        cause: "The leader is overloaded or its disk is too slow to send heartbeats on time. The followers may elect \
+         a new leader.",
+        advice: "Check disk and CPU load on the leader's host. If the problem persists, increase the heartbeat \
+         interval and election timeout.",
         remedy: Some(Remedy::Configuration),
     },
     Known {
         phrase: "apply request took too long",
-        cause: "A request took longer than a tenth of a second to carry out: a large range, a slow disk, or too little \
-                processor.",
-        advice: "The fields name the request. Single ones do no harm; many of them mean a slow disk or a client that \
-                 reads too much at once.",
+        cause: "A request took more than 100 ms to apply. Typical causes are a large range request, a slow disk or \
+         insufficient CPU.",
+        advice: "The log fields identify the request. Occasional warnings are harmless. Frequent warnings indicate a \
+         slow disk or a client that reads too much at once.",
         remedy: Some(Remedy::Host),
     },
     Known {
         phrase: "permanently removed from the cluster",
-        cause: "This member was removed, and its etcd was started again. It ends by itself, and systemd starts it anew.",
-        advice: "Stop and disable the unit on that host, or add the host as a new member, which sets the old data aside.",
+        cause: "This member was removed from the cluster, but its etcd was started again. etcd exits and systemd \
+         keeps restarting it.",
+        advice: "Stop and disable the unit on that host, or add the host as a new member, which moves the old data aside.",
         remedy: Some(Remedy::Members),
     },
     Known {
         phrase: "has already been bootstrapped",
-        cause: "The member starts as a new one, without data, and the cluster knows it as one that had data.",
-        advice: "Its data is lost or elsewhere. Replace the member rather than starting it with state “new”.",
+        cause: "The member is starting as a new member without data, but the cluster has already bootstrapped it.",
+        advice: "The member's data is lost or in another directory. Replace the member instead of starting it with \
+         initial-cluster-state “new”.",
         remedy: Some(Remedy::ReplaceMember),
     },
     Known {
         phrase: "member count is unequal",
-        cause: "initial-cluster on this host names other members than the cluster has.",
-        advice: "Repair the drift of its configuration; only a member that starts without data reads this line.",
+        cause: "initial-cluster on this host does not match the cluster's member list.",
+        advice: "Repair the configuration drift. etcd reads this setting only when a member starts without data.",
         remedy: Some(Remedy::Configuration),
     },
     Known {
         phrase: "in the initial cluster configuration",
-        cause: "The member's name does not stand in initial-cluster on this host.",
-        advice: "Repair the drift of its configuration.",
+        cause: "The member's name is missing from initial-cluster on this host.",
+        advice: "Repair the configuration drift.",
         remedy: Some(Remedy::Configuration),
     },
     Known {
         phrase: "database space exceeded",
-        cause: "The database reached its quota. The cluster takes no writes until space was freed and the alarm disarmed.",
-        advice: "Compact, defragment each member, disarm the alarm; or raise the quota first.",
+        cause: "The database has reached its quota. The cluster rejects writes until you free space and disarm the \
+         alarm.",
+        advice: "Compact, defragment each member, then disarm the alarm. Alternatively, raise the quota first.",
         remedy: Some(Remedy::Configuration),
     },
     Known {
         phrase: "high clock drift",
-        cause: "The clocks of two hosts are more than a second apart. Elections do not need them equal, leases and logs \
-                suffer.",
-        advice: "Look at the clock offset of the hosts, and at their chrony or timesyncd.",
+        cause: "The clocks of two hosts differ by more than one second. This affects leases and log timestamps, but \
+         not elections.",
+        advice: "Check the clock offset of the hosts and their chrony or timesyncd service.",
         remedy: Some(Remedy::Host),
     },
     Known {
         phrase: "crc mismatch",
-        cause: "What the disk gives back is not what was written to it: the log or a snapshot of this member is damaged.",
-        advice: "Look after the disk, then replace the member: it gets its data from the others.",
+        cause: "The member's WAL or a snapshot file is corrupt: the data read from disk does not match its checksum.",
+        advice: "Check the disk, then replace the member. The new member receives its data from the cluster.",
         remedy: Some(Remedy::ReplaceMember),
     },
     Known {
         phrase: "no space left on device",
         cause: "The disk that holds the data directory is full.",
-        advice: "Free space on the host. etcd goes on by itself once it is started again.",
+        advice: "Free disk space on the host. etcd recovers when it is restarted.",
         remedy: Some(Remedy::Host),
     },
     Known {
         phrase: "not enough started members",
-        cause: "The change would leave fewer started members than a majority needs, so etcd refused it.",
-        advice: "Bring the members back that do not run, or replace them, before adding another one.",
+        cause: "etcd rejected the membership change because too few started members would remain for a quorum.",
+        advice: "Start or replace the stopped members before you add another member.",
         remedy: Some(Remedy::Members),
     },
     Known {
         phrase: "etcdserver: unhealthy cluster",
-        cause: "etcd refuses to change members until all voters have been connected for five seconds.",
-        advice: "Wait a moment after a restart. If a voter stays down, remove or replace it first.",
+        cause: "etcd rejects membership changes until all voting members have been connected for five seconds.",
+        advice: "After a restart, wait a few seconds. If a voting member stays down, remove or replace it first.",
         remedy: Some(Remedy::Members),
     },
     Known {
         phrase: "rejected connection",
-        cause: "Somebody spoke to this port otherwise than it expects: plain text to a TLS port, a certificate that this \
-                member does not trust, or a name that the certificate does not hold.",
-        advice: "The fields name the address and the reason. Compare the schemes of the URLs and the certificates.",
+        cause: "A connection failed the TLS handshake. Typical causes are plain text on a TLS port, an untrusted \
+         certificate, or a name that is missing from the certificate.",
+        advice: "The log fields show the address and the reason. Check the URL schemes and the certificates.",
         remedy: Some(Remedy::Configuration),
     },
     Known {
         phrase: "address already in use",
-        cause: "Another process has one of etcd's ports.",
-        advice: "The host's checks name it.",
+        cause: "Another process is using one of etcd's ports.",
+        advice: "The host checks show which process.",
         remedy: Some(Remedy::Host),
     },
     Known {
         phrase: "permission denied",
-        cause: "etcd may not read or write one of its files, often because somebody worked in the data directory as root.",
-        advice: "Repair the drift: owner and mode of the files are part of it.",
+        cause: "etcd cannot read or write one of its files, often because the data directory was modified as root.",
+        advice: "Repair the drift, which includes file ownership and permissions.",
         remedy: Some(Remedy::Configuration),
     },
 ];

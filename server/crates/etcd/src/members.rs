@@ -55,7 +55,7 @@ impl MemberList {
     }
 
     pub(crate) fn read(reply: wire::MemberListResponse) -> Result<Self, EtcdError> {
-        let header = reply.header.ok_or_else(|| EtcdError::Malformed("a member list without header".into()))?;
+        let header = reply.header.ok_or_else(|| EtcdError::Malformed("missing header in the member list".into()))?;
         let sorted = |mut urls: Vec<String>| {
             urls.sort();
             urls

@@ -62,7 +62,7 @@ impl SnapshotStream {
         let Some(SnapshotResponse { blob, remaining_bytes }) = message else {
             return match self.remaining {
                 Some(0) => Ok(None),
-                _ => Err(EtcdError::Malformed("the snapshot ended before its last byte".into())),
+                _ => Err(EtcdError::Malformed("the snapshot stream is truncated".into())),
             };
         };
         // The digest comes in a message of its own, which says 0 as the one before it does.

@@ -31,7 +31,7 @@ impl StatusReply {
     }
 
     pub(crate) fn read(reply: &etcd_client::StatusResponse, took: Duration) -> Result<Self, EtcdError> {
-        let header = reply.header().ok_or_else(|| EtcdError::Malformed("a status without header".into()))?;
+        let header = reply.header().ok_or_else(|| EtcdError::Malformed("missing header in the status response".into()))?;
         Ok(Self {
             member_id: MemberId(header.member_id()),
             cluster_id: header.cluster_id(),

@@ -50,7 +50,7 @@ impl Share {
     pub fn resize(&mut self, bytes: usize) -> Result<(), OverBudget> {
         let Budget { each, all, taken } = &*self.budget;
         if bytes > self.bytes && bytes > *each {
-            return Err(OverBudget(format!("an index may take {} MiB a cluster, and the keys need more", each >> 20)));
+            return Err(OverBudget(format!("the keys exceed the index memory limit of {} MiB per cluster", each >> 20)));
         }
         let fits = |now: usize| {
             let new = now.saturating_sub(self.bytes).saturating_add(bytes);
@@ -60,7 +60,7 @@ impl Share {
             Ok(_) => self.bytes = bytes,
             Err(_) => {
                 let words =
-                    format!("the indexes of all clusters may take {} MiB, and there is no room left", all >> 20);
+                    format!("the memory limit of {} MiB for all key indexes is reached", all >> 20);
                 return Err(OverBudget(words));
             }
         }

@@ -171,10 +171,10 @@ pub fn renamed(pair: Pair, prefix: &Key, to: Option<&Key>) -> Record {
 /// Why a record cannot be written to any cluster; none if it can.
 pub fn unfit(record: &Record) -> Option<String> {
     if record.key.is_empty() {
-        return Some("the key is empty; etcd knows no empty one".into());
+        return Some("the key is empty, which etcd does not allow".into());
     }
     let length = record.key.0.len();
-    (length > KEY_MAX).then(|| format!("the key has {length} bytes; {KEY_MAX} is the most"))
+    (length > KEY_MAX).then(|| format!("the key is {length} bytes long; the limit is {KEY_MAX}"))
 }
 
 /// Describes a record that exceeds etcd's default request size. Only etcd knows the actual limit.

@@ -198,7 +198,7 @@ impl Held {
         let bytes = self.index.as_ref().map_or(0, Index::bytes) + more;
         match &mut self.share {
             Some(share) => share.resize(bytes),
-            None => Err(OverBudget("nobody keeps this index any more".to_owned())),
+            None => Err(OverBudget("the index has been closed".to_owned())),
         }
     }
 

@@ -39,7 +39,7 @@ impl Matcher {
     pub fn new(search: &KeySearch) -> Result<Self, FieldError> {
         let KeySearch { pattern, how, ignore_case, .. } = search;
         if pattern.len() > PATTERN_MAX {
-            return Err(wrong(format!("A pattern has at most {PATTERN_MAX} bytes; this one has {}.", pattern.len())));
+            return Err(wrong(format!("The pattern must be at most {PATTERN_MAX} bytes long, but is {} bytes.", pattern.len())));
         }
         let bytes = pattern.as_bytes().to_vec();
         let mut literal = Vec::new();
@@ -56,7 +56,7 @@ impl Matcher {
             Match::Glob => {
                 let mut glob = GlobBuilder::new(pattern);
                 glob.literal_separator(false).case_insensitive(*ignore_case);
-                let glob = glob.build().map_err(|e| wrong(format!("The pattern is no glob: {}.", e.kind())))?;
+                let glob = glob.build().map_err(|e| wrong(format!("Invalid glob pattern: {}.", e.kind())))?;
                 if !ignore_case {
                     let special = |c: &u8| matches!(c, b'*' | b'?' | b'[' | b'{' | b'\\');
                     literal.extend(bytes.iter().copied().take_while(|c| !special(c)));
@@ -99,7 +99,7 @@ fn regex(pattern: &str, ignore_case: bool) -> Result<Regex, FieldError> {
         // The last line is the reason; those before it draw the place, which needs a fixed-width face.
         regex::Error::Syntax(text) => {
             let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-            wrong(format!("The pattern is no regular expression: {reason}."))
+            wrong(format!("Invalid regular expression: {reason}."))
         }
         other => too_large(other),
     })
@@ -112,7 +112,7 @@ fn bounded(pattern: &str) -> RegexBuilder {
 }
 
 fn too_large(_: regex::Error) -> FieldError {
-    wrong("The pattern is too large when it is compiled; use smaller repetitions.")
+    wrong("The compiled pattern is too large. Use smaller repetition counts.")
 }
 
 fn wrong(message: impl Into<String>) -> FieldError {

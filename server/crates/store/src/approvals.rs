@@ -53,8 +53,8 @@ macro_rules! select {
     };
 }
 
-const READING: &str = "reading requests for approval";
-const CHANGING: &str = "changing a request for approval";
+const READING: &str = "reading approval requests";
+const CHANGING: &str = "updating an approval request";
 
 fn request(row: &SqliteRow) -> Result<ApprovalRequest> {
     Ok(ApprovalRequest {

@@ -24,8 +24,8 @@ use sqlx::sqlite::SqliteRow;
 
 /// Rows that one step of a walk reads.
 const ROWS_AT_ONCE: i64 = 2000;
-const READING: &str = "reading the audit trail";
-const WRITING: &str = "writing the audit trail";
+const READING: &str = "reading the audit log";
+const WRITING: &str = "writing the audit log";
 
 /// An audit event before it has its number; the fields are those of [`AuditEvent`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,10 +159,11 @@ impl Tx {
                     actor: "console".into(),
                     source: String::new(),
                     action: "audit.chain".into(),
-                    object: format!("rows up to {last}"),
+                    object: format!("entries up to {last}"),
                     outcome: AuditOutcome::Ok,
                     detail:
-                        "Releases before this one wrote them without hashes; what they held before today is not proven"
+                        "An earlier release wrote these entries without hashes; changes made before now cannot \
+                         be detected"
                             .into(),
                 };
                 Ok(self.append_audit(&told, &before).await?.hash)
@@ -221,7 +222,7 @@ impl Tx {
         .bind(row.hash.clone());
         match self.execute(query, WRITING).await? {
             1 => Ok(row),
-            _ => Err(StoreError::Corrupt { what: "an audit row was not written".into() }),
+            _ => Err(StoreError::Corrupt { what: "an audit log entry was not written".into() }),
         }
     }
 }

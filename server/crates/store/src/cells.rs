@@ -80,7 +80,7 @@ pub(crate) fn from_json<T: DeserializeOwned>(column: &str, text: &str) -> Result
 pub(crate) fn word<T: Serialize>(column: &str, value: &T) -> Result<String> {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(word)) => Ok(word),
-        Ok(other) => Err(corrupt(column, format!("{other} is not a word"))),
+        Ok(other) => Err(corrupt(column, format!("{other} is not a string"))),
         Err(error) => Err(corrupt(column, error)),
     }
 }

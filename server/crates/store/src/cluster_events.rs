@@ -92,7 +92,7 @@ impl Tx {
         .bind(new.at.0)
         .bind(cells::word("kind", &new.kind)?)
         .bind(new.text.as_str());
-        let row = self.optional(query, "keeping an event").await?;
+        let row = self.optional(query, "saving an event").await?;
         event(&row.ok_or_else(|| StoreError::not_found("cluster", &new.cluster))?)
     }
 }

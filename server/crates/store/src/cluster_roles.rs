@@ -19,8 +19,8 @@ pub enum Handed {
     Limits,
 }
 
-const READING: &str = "reading roles in clusters";
-const CHANGING: &str = "changing roles in clusters";
+const READING: &str = "reading cluster roles";
+const CHANGING: &str = "updating cluster roles";
 
 fn role(row: &SqliteRow) -> Result<RoleIn> {
     Ok(RoleIn { cluster: row.parsed("cluster")?, role: row.parsed("role")? })

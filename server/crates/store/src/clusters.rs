@@ -227,7 +227,7 @@ impl Tx {
         }
         self.delete_open_approvals_of(id).await?;
         let query = sqlx::query("DELETE FROM clusters WHERE id = ?").bind(id.as_str());
-        self.change(query, "taking a cluster back", || StoreError::not_found("cluster", id)).await
+        self.change(query, "rolling back a cluster registration", || StoreError::not_found("cluster", id)).await
     }
 
     /// Forgets a cluster with its members, its events, what was noted about it and the rules for its keys: it never comes back under
@@ -246,7 +246,7 @@ impl Tx {
             self.delete_notes_of(id).await?;
             self.delete_open_approvals_of(id).await?;
             let query = sqlx::query("DELETE FROM clusters WHERE id = ?").bind(id.as_str());
-            self.change(query, "forgetting a cluster", || StoreError::not_found("cluster", id)).await
+            self.change(query, "removing a cluster", || StoreError::not_found("cluster", id)).await
         }
         .await;
         self.end_part(result).await

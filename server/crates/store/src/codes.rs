@@ -43,7 +43,7 @@ impl Tx {
             .bind(cells::word("purpose", &code.purpose)?)
             .bind(code.user.as_ref().map(UserId::as_str))
             .bind(code.expires_at.0);
-        self.execute(query, "keeping a code").await?;
+        self.execute(query, "saving a one-time code").await?;
         Ok(())
     }
 
@@ -59,7 +59,7 @@ impl Tx {
         .bind(hash)
         .bind(cells::word("purpose", &purpose)?)
         .bind(now.0);
-        let Some(row) = self.optional(query, "redeeming a code").await? else { return Ok(None) };
+        let Some(row) = self.optional(query, "redeeming a one-time code").await? else { return Ok(None) };
         Ok(Some(CodeRow {
             hash: row.cell("hash")?,
             purpose,
@@ -75,7 +75,7 @@ impl Tx {
     pub async fn delete_codes_for_setup(&mut self) -> Result<u64> {
         let query =
             sqlx::query("DELETE FROM codes WHERE purpose = ?").bind(cells::word("purpose", &CodePurpose::Setup)?);
-        self.execute(query, "ending codes").await
+        self.execute(query, "deleting one-time codes").await
     }
 
     /// Ends all codes, whatever they are good for.
@@ -83,7 +83,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn delete_all_codes(&mut self) -> Result<u64> {
-        self.execute(sqlx::query("DELETE FROM codes"), "ending codes").await
+        self.execute(sqlx::query("DELETE FROM codes"), "deleting one-time codes").await
     }
 
     /// Ends all codes of a user.
@@ -91,6 +91,6 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn delete_codes_of(&mut self, user: &UserId) -> Result<u64> {
-        self.execute(sqlx::query("DELETE FROM codes WHERE user = ?").bind(user.as_str()), "ending codes").await
+        self.execute(sqlx::query("DELETE FROM codes WHERE user = ?").bind(user.as_str()), "deleting one-time codes").await
     }
 }

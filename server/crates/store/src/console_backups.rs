@@ -15,7 +15,7 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading copies of the database";
+const READING: &str = "reading console backups";
 /// Of failures, and of files elsewhere, so many are remembered.
 const REMEMBERED: i64 = 20;
 
@@ -128,7 +128,7 @@ impl Tx {
         .bind(new.sha256.as_str())
         .bind(new.encrypted)
         .bind(new.problem.as_str());
-        self.execute(query, "keeping a copy's row").await?;
+        self.execute(query, "recording a console backup").await?;
         Ok(())
     }
 
@@ -144,13 +144,13 @@ impl Tx {
                 .bind(ended.sha256.as_str())
                 .bind(ended.problem.as_str())
                 .bind(ended.id.as_str());
-        self.change(query, "ending a copy", || StoreError::not_found("copy", &ended.id)).await?;
+        self.change(query, "completing a console backup", || StoreError::not_found("console backup", &ended.id)).await?;
         let query = sqlx::query(
             "DELETE FROM console_backups WHERE id IN (SELECT id FROM (
                  SELECT id, ROW_NUMBER() OVER (PARTITION BY state ORDER BY at DESC, rowid DESC) AS nth
                  FROM console_backups WHERE state = 'failed' OR (state = 'good' AND vault IS NULL)) WHERE nth > ?)",
         );
-        self.execute(query.bind(REMEMBERED), "forgetting copies").await?;
+        self.execute(query.bind(REMEMBERED), "deleting console backup records").await?;
         Ok(())
     }
 
@@ -160,7 +160,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn delete_console_backup(&mut self, id: &ConsoleBackupId) -> Result<()> {
         let query = sqlx::query("DELETE FROM console_backups WHERE id = ?").bind(id.as_str());
-        self.change(query, "forgetting a copy", || StoreError::not_found("copy", id)).await
+        self.change(query, "deleting a console backup record", || StoreError::not_found("console backup", id)).await
     }
 
     /// Says when copies are made by themselves.
@@ -177,7 +177,7 @@ impl Tx {
         .bind(cells::json("given", &new.given)?)
         .bind(new.next_at.map(|at| at.0))
         .bind(new.last_at.map(|at| at.0));
-        self.execute(query, "keeping when copies are made").await?;
+        self.execute(query, "saving the console backup schedule").await?;
         Ok(())
     }
 
@@ -195,7 +195,7 @@ impl Tx {
             .bind(due.0)
             .bind(last_at.0)
             .bind(next_at.map(|at| at.0));
-        self.change(query, "beginning a copy", || StoreError::not_found("run that is due at", due.0)).await
+        self.change(query, "starting a console backup", || StoreError::not_found("scheduled run at", due.0)).await
     }
 
     /// From now on this database is worked with: it does not say any more that it is a copy.

@@ -121,7 +121,7 @@ impl Store {
         // SQLite fills an empty file, and this one is private from its first moment.
         let copied = sqlx::query("VACUUM INTO ?").bind(name.to_owned()).execute(&own).await;
         own.close().await;
-        copied.map_err(|error| StoreError::driver("copying the database", error))?;
+        copied.map_err(|error| StoreError::driver("backing up the database", error))?;
         let schema = settle(&path, stamp).await?;
         blocking(move || seal(draft, schema)).await
     }
@@ -134,7 +134,7 @@ pub(crate) fn sweep(data_dir: &Path) {
         let needed =
             File::open(entry.path()).is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)));
         if !needed && let Err(error) = fs::remove_file(entry.path()) {
-            tracing::warn!(path = %entry.path().display(), %error, "a copy that nobody needs was not removed");
+            tracing::warn!(path = %entry.path().display(), %error, "cannot delete a temporary backup file");
         }
     }
 }
@@ -146,7 +146,7 @@ fn draft(database: &Path) -> Result<Draft> {
     let wal = fs::metadata(database.with_extension("db-wal")).map_or(0, |meta| meta.len());
     let bytes = fs::metadata(database).map_err(StoreError::io("reading", database))?.len() + wal;
     let disk =
-        nix::sys::statvfs::statvfs(dir).map_err(|errno| StoreError::io("looking at the disk of", dir)(errno.into()))?;
+        nix::sys::statvfs::statvfs(dir).map_err(|errno| StoreError::io("checking free space in", dir)(errno.into()))?;
     if disk.fragment_size().saturating_mul(disk.blocks_available()) < bytes.saturating_add(SLACK) {
         return Err(StoreError::DiskFull);
     }
@@ -161,7 +161,7 @@ fn draft(database: &Path) -> Result<Draft> {
 
 /// Takes out of a copy what nobody may find in it, writes into it what it is, and goes through it; its newest migration.
 async fn settle(path: &Path, stamp: &CopyStamp) -> Result<i64> {
-    const DOING: &str = "going through the copy";
+    const DOING: &str = "verifying the backup";
     let failed = |error| StoreError::driver(DOING, error);
     let copy = one_writer(alone(path));
     let settled = async {
@@ -205,11 +205,11 @@ pub(crate) async fn whole(of: &SqlitePool) -> Result<()> {
     let rows = sqlx::query("PRAGMA integrity_check(3)").fetch_all(of).await.map_err(failed)?;
     let said: Vec<String> = rows.iter().filter_map(|row| row.try_get(0).ok()).collect();
     if said != ["ok"] {
-        return Err(StoreError::Corrupt { what: format!("SQLite says of it: {}", said.join("; ")) });
+        return Err(StoreError::Corrupt { what: format!("SQLite integrity check failed: {}", said.join("; ")) });
     }
     if let Some(row) = sqlx::query("PRAGMA foreign_key_check").fetch_optional(of).await.map_err(failed)? {
         let table: String = row.try_get(0).unwrap_or_default();
-        return Err(StoreError::Corrupt { what: format!("rows of {table} refer to what is not there") });
+        return Err(StoreError::Corrupt { what: format!("foreign key violation in table {table}") });
     }
     Ok(())
 }
@@ -226,7 +226,7 @@ fn seal(mut draft: Draft, schema: i64) -> Result<DatabaseCopy> {
     let written = file.write_all(line.as_bytes()).and_then(|()| file.sync_all());
     written.map_err(StoreError::io("writing", &draft.path))?;
     let Some(held) = draft.held.take() else {
-        return Err(StoreError::Copy { what: "the copy was given up".into() });
+        return Err(StoreError::Copy { what: "the backup was aborted".into() });
     };
     Ok(DatabaseCopy {
         path: draft.path.clone(),
@@ -253,7 +253,7 @@ pub(crate) fn unseal(mut source: impl Read, target: &Path, unproven: bool) -> Re
             Ok(0) => break,
             Ok(read) => read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(StoreError::io("reading", "the copy")(error)),
+            Err(error) => return Err(StoreError::io("reading", "the backup")(error)),
         };
         let Some(bytes) = chunk.get(..read) else { break };
         all.update(bytes);
@@ -274,7 +274,7 @@ pub(crate) fn unseal(mut source: impl Read, target: &Path, unproven: bool) -> Re
     if proof::is_one(&held) {
         if proof::line(before).as_bytes() != held {
             return Err(copy(
-                "Its bytes are not those that were copied: the SHA-256 in its last line is another than theirs. Use another copy",
+                "Checksum mismatch: the backup does not match the SHA-256 in its last line. Use another backup",
             ));
         }
     } else if unproven {
@@ -282,8 +282,8 @@ pub(crate) fn unseal(mut source: impl Read, target: &Path, unproven: bool) -> Re
         written += held.len() as u64;
     } else {
         return Err(copy(
-            "Its last line, which proves the rest, is missing: its end was cut off, or `quorate backup` did not make it. Use another \
-             copy; or take it as it is with --unproven",
+            "The backup checksum is missing: the file is truncated or was not created by `quorate backup`. Use \
+             another backup, or accept this file with --unproven",
         ));
     }
     file.sync_all().map_err(StoreError::io("writing", target))?;
@@ -298,9 +298,10 @@ fn recognise(head: &[u8]) -> Result<()> {
         return Ok(());
     }
     Err(copy(if head.starts_with(b"age-encryption.org/v1") {
-        "It is encrypted by age. Decrypt it on the way: age --decrypt --identity IDENTITY FILE | quorate restore --from - …"
+        "The backup is encrypted with age. Decrypt it first: age --decrypt --identity IDENTITY FILE | quorate \
+         restore --from - …"
     } else {
-        "It is no database. Give the file that `quorate backup` wrote"
+        "The file is not a database. Use a file created by `quorate backup`"
     }))
 }
 
@@ -311,7 +312,7 @@ fn copy(what: &str) -> StoreError {
 /// Runs what blocks where that may be.
 pub(crate) async fn blocking<T: Send + 'static>(job: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let done = spawn_blocking(job).await;
-    done.unwrap_or_else(|error| Err(StoreError::io("working with", data_dir::DATABASE_FILE)(io::Error::other(error))))
+    done.unwrap_or_else(|error| Err(StoreError::io("accessing", data_dir::DATABASE_FILE)(io::Error::other(error))))
 }
 
 #[cfg(test)]
@@ -366,7 +367,7 @@ mod tests {
     fn what_is_something_else_is_named() {
         let said = |bytes: &[u8]| taken(bytes, true).expect_err("refused").to_string();
         assert!(said(b"age-encryption.org/v1\n-> X25519 abc\n").contains("age --decrypt"));
-        assert!(said(b"<html>not found</html>").contains("no database"));
-        assert!(said(b"").contains("no database"));
+        assert!(said(b"<html>not found</html>").contains("not a database"));
+        assert!(said(b"").contains("not a database"));
     }
 }

@@ -74,7 +74,7 @@ pub(crate) fn prepare(data_dir: &Path) -> Result<()> {
         .recursive(true)
         .mode(0o700)
         .create(data_dir)
-        .map_err(StoreError::io("making the directory", data_dir))
+        .map_err(StoreError::io("creating the directory", data_dir))
 }
 
 /// Lets one process at a time migrate; two that find an empty directory would make the same tables.

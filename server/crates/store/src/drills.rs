@@ -10,7 +10,7 @@ use crate::{
 use quorate_domain::{ClusterId, HostId, Seen, Timestamp, ids::DrillId, snapshots::Drill, wide::Wide};
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading drills";
+const READING: &str = "reading restore drills";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -144,7 +144,7 @@ impl Tx {
         .bind(new.host.as_ref().map(HostId::as_str))
         .bind(new.host_name.clone())
         .bind(new.left);
-        self.execute(query, "beginning a drill").await?;
+        self.execute(query, "starting a restore drill").await?;
         Ok(())
     }
 
@@ -166,7 +166,7 @@ impl Tx {
         .bind(ended.left)
         .bind(ended.cancelled)
         .bind(ended.id.as_str());
-        self.change(query, "ending a drill", || StoreError::not_found("running drill", &ended.id)).await
+        self.change(query, "completing a restore drill", || StoreError::not_found("running restore drill", &ended.id)).await
     }
 
     /// Records that an interrupted drill is started again.
@@ -175,7 +175,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn mark_drill_restarted(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET restarted = 1 WHERE id = ?").bind(id.as_str());
-        self.change(query, "restarting a drill", || StoreError::not_found("drill", id)).await
+        self.change(query, "restarting a restore drill", || StoreError::not_found("restore drill", id)).await
     }
 
     /// Notes that nothing of a drill is on its host any more.
@@ -184,6 +184,6 @@ impl Tx {
     /// `NotFound`.
     pub async fn drill_left_nothing(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET left_there = 0 WHERE id = ?").bind(id.as_str());
-        self.change(query, "noting what a drill left", || StoreError::not_found("drill", id)).await
+        self.change(query, "recording the leftover files of a restore drill", || StoreError::not_found("restore drill", id)).await
     }
 }

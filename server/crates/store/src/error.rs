@@ -26,7 +26,7 @@ pub enum StoreError {
         what: String,
     },
     /// An unfinished operation holds what this change needs.
-    #[error("{what} is claimed by the unfinished operation {by}")]
+    #[error("{what} is locked by the unfinished operation {by}")]
     Claimed {
         /// The holder.
         by: OperationId,
@@ -34,13 +34,13 @@ pub enum StoreError {
         what: String,
     },
     /// The row that was to be changed, or one that it refers to, is not there.
-    #[error("there is no {what}")]
+    #[error("{what} not found")]
     NotFound {
         /// What is missing: `user u-…`.
         what: String,
     },
     /// The entry may not follow what is in the operation's log; nothing was written.
-    #[error("the log of {operation} refuses {why}")]
+    #[error("invalid log entry for operation {operation}: {why}")]
     IllegalOrder {
         /// The operation.
         operation: OperationId,
@@ -48,17 +48,18 @@ pub enum StoreError {
         why: String,
     },
     /// A row holds what this console cannot read.
-    #[error("the database holds something this console cannot read: {what}")]
+    #[error("invalid data in the database: {what}")]
     Corrupt {
         /// Where and why.
         what: String,
     },
     /// An earlier fault ended this transaction; nothing of it was kept.
-    #[error("the transaction had failed before and was taken back")]
+    #[error("the transaction was rolled back after an earlier error")]
     Spoiled,
     /// There is a database, and not the key that opens its secrets. Nothing was written.
     #[error(
-        "the database {} exists but its master key {} does not; put the key back from where you keep it (nothing was changed)",
+        "the database {} exists but its master key {} is missing; restore the key from your copy (nothing was \
+         changed)",
         database.display(), path.display()
     )]
     KeyMissing {
@@ -68,7 +69,7 @@ pub enum StoreError {
         database: PathBuf,
     },
     /// The key file does not hold a key.
-    #[error("{} is not a master key: it must hold 64 hex digits and nothing else", path.display())]
+    #[error("{} is not a valid master key: it must contain exactly 64 hex digits", path.display())]
     KeyInvalid {
         /// The file.
         path: PathBuf,
@@ -83,8 +84,8 @@ pub enum StoreError {
     },
     /// The key is not the one this database was sealed with. Nothing was written.
     #[error(
-        "{} is not the master key of this database; put the right key back, or, if `quorate secrets rotate` was interrupted, run \
-         it again (nothing was changed)",
+        "{} is not the master key of this database; restore the correct key or, if `quorate secrets rotate` \
+         was interrupted, run it again (nothing was changed)",
         path.display()
     )]
     KeyWrong {
@@ -100,7 +101,7 @@ pub enum StoreError {
         what: &'static str,
     },
     /// A sealed value does not open: it was moved from another row or was altered.
-    #[error("{what} cannot be unsealed: it was altered or moved from another row")]
+    #[error("cannot decrypt {what}: the value was modified or moved from another row")]
     Unseal {
         /// Which value.
         what: String,
@@ -149,19 +150,19 @@ pub enum StoreError {
 
 /// Which field a broken unique rule belongs to, by the columns that SQLite names.
 const UNIQUE_RULES: [(&str, &str, &str); 13] = [
-    ("users.name", "name", "a user of this name is there already"),
-    ("hosts.name", "name", "a host of this name is there already"),
-    ("hosts.address", "target", "a host with this address and port is there already"),
-    ("clusters.name", "name", "a cluster of this name is there already"),
-    ("cluster_members.host", "host", "the host carries a member of a cluster already"),
+    ("users.name", "name", "a user with this name already exists"),
+    ("hosts.name", "name", "a host with this name already exists"),
+    ("hosts.address", "target", "a host with this address and port already exists"),
+    ("clusters.name", "name", "a cluster with this name already exists"),
+    ("cluster_members.host", "host", "the host already runs a cluster member"),
     ("cluster_members.cluster", "members", "two members have the same name"),
-    ("operations.cluster", "cluster", "the cluster has an unfinished operation already"),
-    ("snapshots.cluster", "", "a snapshot of this cluster is being taken already"),
-    ("snapshots.vault", "name", "a snapshot of this name is in the vault already"),
-    ("host_cas.name", "name", "an authority of this name is there already"),
-    ("ssh_keys.name", "name", "an SSH key of this name is there already"),
-    ("vaults.name", "name", "a vault of this name is there already"),
-    ("operation_hosts.host", "host", "the host has an unfinished operation already"),
+    ("operations.cluster", "cluster", "the cluster already has an unfinished operation"),
+    ("snapshots.cluster", "", "a snapshot of this cluster is already in progress"),
+    ("snapshots.vault", "name", "a snapshot with this name already exists in the backup storage"),
+    ("host_cas.name", "name", "a host CA with this name already exists"),
+    ("ssh_keys.name", "name", "an SSH key with this name already exists"),
+    ("vaults.name", "name", "backup storage with this name already exists"),
+    ("operation_hosts.host", "host", "the host already has an unfinished operation"),
 ];
 
 impl StoreError {
@@ -189,7 +190,7 @@ impl StoreError {
         match error.kind() {
             ErrorKind::UniqueViolation => return unique(error.message()),
             ErrorKind::ForeignKeyViolation => {
-                return Self::NotFound { what: "row that this one refers to".into() };
+                return Self::NotFound { what: "referenced record".into() };
             }
             _ => {}
         }
@@ -232,6 +233,6 @@ fn unique(message: &str) -> StoreError {
     let first = columns.split(',').next().unwrap_or(columns).trim();
     match UNIQUE_RULES.iter().find(|(column, ..)| first.starts_with(column)) {
         Some((_, field, what)) => StoreError::Conflict { field, what: (*what).to_owned() },
-        None => StoreError::Conflict { field: "", what: format!("{columns} is there already") },
+        None => StoreError::Conflict { field: "", what: format!("duplicate value for {columns}") },
     }
 }

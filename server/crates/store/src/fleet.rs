@@ -15,8 +15,8 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading notes of clusters";
-const CHANGING: &str = "changing notes of a cluster";
+const READING: &str = "reading cluster metadata";
+const CHANGING: &str = "updating cluster metadata";
 const FILTERS: &str = "changing saved filters";
 
 /// What says how the backups of all clusters stand: at most one row a cluster in each list but `schedules`.
@@ -88,7 +88,7 @@ impl Store {
     pub async fn host_names(&self) -> Result<Vec<(HostId, String)>> {
         let rows = self
             .reader()
-            .all(sqlx::query("SELECT id, name FROM hosts ORDER BY name"), "reading names of hosts")
+            .all(sqlx::query("SELECT id, name FROM hosts ORDER BY name"), "reading host names")
             .await?;
         rows.iter().map(|row| Ok((row.parsed("id")?, row.cell("name")?))).collect()
     }

@@ -40,7 +40,7 @@ pub struct PastedKeys {
     pub by: String,
 }
 
-const READING: &str = "reading host authorities";
+const READING: &str = "reading host CAs";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -64,7 +64,7 @@ async fn many(db: &mut impl Db) -> Result<Vec<HostCaRow>> {
 
 async fn pasted(db: &mut impl Db, host: &HostId) -> Result<PastedKeys> {
     let query = sqlx::query("SELECT pasted_keys FROM hosts WHERE id = ? AND pasted_keys IS NOT NULL");
-    let row = db.optional(query.bind(host.as_str()), "reading the pasted keys of a host").await?;
+    let row = db.optional(query.bind(host.as_str()), "reading the known_hosts keys of a host").await?;
     row.map_or_else(|| Ok(PastedKeys::default()), |row| row.json("pasted_keys"))
 }
 
@@ -118,7 +118,7 @@ impl Tx {
         .bind(row.key.line.as_str())
         .bind(row.key.fingerprint.as_str())
         .bind(row.created_at.0);
-        self.execute(query, "adding a host authority").await?;
+        self.execute(query, "adding a host CA").await?;
         Ok(())
     }
 
@@ -131,11 +131,11 @@ impl Tx {
         if let Some(host) = self.hosts().await?.into_iter().find(|host| by_it(&host.trust)) {
             return Err(StoreError::Conflict {
                 field: "",
-                what: format!("{} is trusted by this authority", host.name),
+                what: format!("{} is trusted through this CA", host.name),
             });
         }
         let query = sqlx::query("DELETE FROM host_cas WHERE id = ?").bind(id.as_str());
-        self.change(query, "forgetting a host authority", || StoreError::not_found("host authority", id)).await
+        self.change(query, "removing a host CA", || StoreError::not_found("host CA", id)).await
     }
 
     /// What pasted lines say of a host, as this change sees it.
@@ -154,6 +154,6 @@ impl Tx {
         let some = !keys.keys.is_empty() || !keys.revoked.is_empty();
         let text = some.then(|| cells::json("pasted_keys", keys)).transpose()?;
         let query = sqlx::query("UPDATE hosts SET pasted_keys = ? WHERE id = ?").bind(text).bind(host.as_str());
-        self.change(query, "keeping the pasted keys of a host", || StoreError::not_found("host", host)).await
+        self.change(query, "saving the known_hosts keys of a host", || StoreError::not_found("host", host)).await
     }
 }

@@ -74,7 +74,7 @@ impl Store {
         .bind(before.seq)
         .bind(limit);
         let query = cells::bind_seen(query, seen)?;
-        self.reader().all(query, "reading the history of a host").await?.iter().map(event).collect()
+        self.reader().all(query, "reading host events").await?.iter().map(event).collect()
     }
 }
 
@@ -97,7 +97,7 @@ impl Tx {
         .bind(cells::word("kind", &new.kind)?)
         .bind(new.actor.to_owned())
         .bind(new.text.to_owned());
-        self.execute(query, "keeping an event of a host").await?;
+        self.execute(query, "saving a host event").await?;
         Ok(())
     }
 }

@@ -26,7 +26,7 @@ macro_rules! select {
     };
 }
 
-const READING: &str = "reading tasks of hosts";
+const READING: &str = "reading host tasks";
 
 fn task(row: &SqliteRow) -> Result<HostTask> {
     Ok(HostTask {
@@ -92,7 +92,7 @@ impl Store {
         )
         .bind(task.cluster.as_str())
         .bind(task.left_by.as_str());
-        self.reader().all(query, "reading tokens of a cluster").await?.iter().map(|row| row.cell("given")).collect()
+        self.reader().all(query, "reading cluster tokens").await?.iter().map(|row| row.cell("given")).collect()
     }
 
     /// The task of this id.
@@ -129,7 +129,7 @@ impl Tx {
             .bind(new.host.as_str())
             .bind(new.data_dir.as_str())
             .bind(new.token.as_str());
-        self.execute(query, "replacing a task of a host").await?;
+        self.execute(query, "replacing a host task").await?;
         let query = sqlx::query(
             "INSERT INTO host_tasks (id, host, cluster, cluster_name, member, peer_url, data_dir, layout, cluster_token, token,
                  left_by, problem, created_at)
@@ -149,7 +149,7 @@ impl Tx {
         .bind(new.left_by.as_str())
         .bind(new.problem.as_str())
         .bind(new.created_at.0);
-        self.execute(query, "leaving a task on a host").await?;
+        self.execute(query, "saving a host task").await?;
         Ok(())
     }
 
@@ -162,7 +162,7 @@ impl Tx {
             .bind(host.as_str())
             .bind(data_dir)
             .bind(token);
-        self.execute(query, "closing a task of a host").await?;
+        self.execute(query, "completing a host task").await?;
         Ok(())
     }
 
@@ -172,7 +172,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn delete_host_task(&mut self, id: &HostTaskId) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE id = ?").bind(id.as_str());
-        self.change(query, "dropping a task of a host", || StoreError::not_found("task", id)).await
+        self.change(query, "deleting a host task", || StoreError::not_found("task", id)).await
     }
 
     /// Notes why a task is left alone; empty: nothing is wrong any more.
@@ -181,13 +181,13 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_host_task_problem(&mut self, id: &HostTaskId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE host_tasks SET problem = ? WHERE id = ?").bind(problem).bind(id.as_str());
-        self.change(query, "noting a problem of a host", || StoreError::not_found("task", id)).await
+        self.change(query, "recording a host task error", || StoreError::not_found("task", id)).await
     }
 
     /// Drops the tasks of a host that carries a member again.
     pub(crate) async fn void_host_tasks(&mut self, host: &HostId) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE host = ?").bind(host.as_str());
-        self.execute(query, "dropping tasks of a host").await?;
+        self.execute(query, "deleting host tasks").await?;
         Ok(())
     }
 }

@@ -255,7 +255,7 @@ impl Tx {
         }
         if host.cluster.is_some() {
             let what =
-                format!("{} carries a member of a cluster; remove the member or forget the cluster first", host.name);
+                format!("{} runs a cluster member; remove the member, or remove the cluster from the console first", host.name);
             return Err(StoreError::Conflict { field: "", what });
         }
         if let Some(what) = jump::needed(&self.hosts().await?, &host) {

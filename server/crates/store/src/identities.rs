@@ -86,7 +86,7 @@ impl Tx {
             .bind(row.subject.clone())
             .bind(row.user.as_str().to_owned())
             .bind(row.at.0);
-        self.execute(query, "noting an identity").await?;
+        self.execute(query, "saving an identity").await?;
         Ok(())
     }
 }

@@ -79,7 +79,7 @@ impl MasterKey {
         match there {
             Some(other) if other.bytes != self.bytes => Err(StoreError::Conflict {
                 field: "data_dir",
-                what: format!("{} is another master key", other.path.display()),
+                what: format!("{} contains a different master key", other.path.display()),
             }),
             _ => Ok(()),
         }

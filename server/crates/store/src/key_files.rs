@@ -32,7 +32,7 @@ pub struct KeptKeyFile {
 /// Why a file is kept that somebody brought.
 pub const UPLOADED: &str = "uploaded";
 
-const READING: &str = "reading files of keys";
+const READING: &str = "reading key files";
 
 /// A file whose keys an unfinished operation writes, or that one kept before it changed some.
 macro_rules! needed {
@@ -139,7 +139,7 @@ impl Store {
     pub async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString> {
         let query = sqlx::query("SELECT key_id, sealed FROM key_file_parts WHERE file = ? AND number = ?");
         let row = self.reader().optional(query.bind(id.as_str()).bind(number), READING).await?;
-        let row = row.ok_or_else(|| StoreError::not_found("part of the file", row_of(id, number)))?;
+        let row = row.ok_or_else(|| StoreError::not_found("key file part", row_of(id, number)))?;
         self.unseal(place(&row_of(id, number)), &sealed(&row)?)
     }
 }
@@ -174,7 +174,7 @@ impl Tx {
         let (dropped, missing) = too_many(&files, bytes, most);
         for id in dropped {
             let query = sqlx::query("DELETE FROM key_files WHERE id = ?").bind(id.to_owned());
-            self.execute(query, "dropping an old file of keys").await?;
+            self.execute(query, "deleting an old key file").await?;
         }
         Ok(missing)
     }
@@ -204,7 +204,7 @@ impl Tx {
         .bind(new.actor.clone())
         .bind(new.why.clone())
         .bind(new.until.0);
-        self.execute(query, "beginning a file of keys").await?;
+        self.execute(query, "creating a key file").await?;
         Ok(())
     }
 
@@ -219,7 +219,7 @@ impl Tx {
             .bind(number)
             .bind(sealed.key_id)
             .bind(sealed.bytes);
-        self.execute(query, "keeping a part of a file of keys").await?;
+        self.execute(query, "saving part of a key file").await?;
         Ok(())
     }
 
@@ -246,7 +246,7 @@ impl Tx {
         .bind(until.0)
         .bind(id.as_str())
         .bind(parts);
-        self.change(query, "ending a file of keys", || StoreError::not_found("whole file", id)).await
+        self.change(query, "completing a key file", || StoreError::not_found("complete key file", id)).await
     }
 
     /// Records how an uploaded file was parsed.
@@ -265,7 +265,7 @@ impl Tx {
     /// The database failed.
     pub async fn delete_key_file(&mut self, id: &KeyFileId) -> Result<()> {
         let query = sqlx::query("DELETE FROM key_files WHERE id = ?").bind(id.as_str());
-        self.execute(query, "dropping a file of keys").await?;
+        self.execute(query, "deleting a key file").await?;
         Ok(())
     }
 }

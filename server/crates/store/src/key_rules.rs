@@ -13,8 +13,8 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-const READING: &str = "reading rules for keys";
-const CHANGING: &str = "changing rules for keys";
+const READING: &str = "reading key rules";
+const CHANGING: &str = "updating key rules";
 
 fn rule(row: &SqliteRow) -> Result<KeyRule> {
     Ok(KeyRule {
@@ -51,7 +51,7 @@ impl Store {
     /// # Errors
     /// `Corrupt` when they have another shape.
     pub async fn key_settings(&self, cluster: &ClusterId) -> Result<Option<KeySettings>> {
-        let row = self.reader().optional(select_settings(cluster), "reading settings of keys").await?;
+        let row = self.reader().optional(select_settings(cluster), "reading key settings").await?;
         row.map(|row| row.json("settings")).transpose()
     }
 }
@@ -112,7 +112,7 @@ impl Tx {
              ON CONFLICT (cluster) DO UPDATE SET settings = excluded.settings",
         );
         let query = query.bind(cluster.as_str()).bind(cells::json("settings", settings)?);
-        self.execute(query, "changing settings of keys").await?;
+        self.execute(query, "updating key settings").await?;
         Ok(())
     }
 }

@@ -46,7 +46,7 @@ pub(crate) const ROOM: i64 = 256 << 20;
 /// A value of so many bytes makes room at once; for smaller ones `prune` does, because it looks at every row.
 const LARGE: usize = 64 << 10;
 
-const READING: &str = "reading changes of keys that can be taken back";
+const READING: &str = "reading undo records";
 
 macro_rules! columns {
     ($tail:literal) => {
@@ -98,7 +98,7 @@ impl Store {
         let text = self.unseal(place(id), &sealed(&row)?)?;
         let bytes = BASE64_STANDARD
             .decode(text.expose_secret())
-            .map_err(|_| StoreError::Corrupt { what: format!("the kept value of {id}") })?;
+            .map_err(|_| StoreError::Corrupt { what: format!("the saved value of {id}") })?;
         let value = KeptValue(Zeroizing::new(bytes));
         Ok(Some(KeptChange { cluster: row.parsed("cluster")?, undo: undo(&row)?, value }))
     }
@@ -126,7 +126,7 @@ impl Tx {
         .bind(cells::json("meta", &new.before)?)
         .bind(sealed.key_id)
         .bind(sealed.bytes);
-        self.execute(query, "keeping what a change overwrites").await?;
+        self.execute(query, "saving an undo record").await?;
         if value.len() >= LARGE {
             self.make_room_for_undos(cluster, ROOM).await?;
         }
@@ -144,7 +144,7 @@ impl Tx {
                  FROM key_undo WHERE cluster = ?) WHERE kept > ?)",
         );
         let query = query.bind(cluster.as_str()).bind(room);
-        self.execute(query, "dropping what was kept of the oldest changes").await
+        self.execute(query, "deleting the oldest undo records").await
     }
 
     /// Notes the revision of a change that was done.
@@ -153,7 +153,7 @@ impl Tx {
     /// `NotFound`: its time was over, or its cluster was forgotten.
     pub async fn set_key_undo_revision(&mut self, id: &KeyUndoId, revision: Wide) -> Result<()> {
         let query = sqlx::query("UPDATE key_undo SET revision = ? WHERE id = ?").bind(cell(revision)).bind(id.as_str());
-        self.change(query, "noting the revision of a change", || StoreError::not_found("change", id)).await
+        self.change(query, "recording the revision of a change", || StoreError::not_found("change", id)).await
     }
 
     /// Drops what was kept: the change was not done, or was taken back. One that is not there is fine.
@@ -162,7 +162,7 @@ impl Tx {
     /// The database failed.
     pub async fn delete_key_undo(&mut self, id: &KeyUndoId) -> Result<()> {
         let query = sqlx::query("DELETE FROM key_undo WHERE id = ?").bind(id.as_str());
-        self.execute(query, "dropping what was kept of a change").await?;
+        self.execute(query, "deleting an undo record").await?;
         Ok(())
     }
 }

@@ -109,7 +109,7 @@ const READING: &str = "reading operations";
 
 fn state(row: &SqliteRow) -> Result<OperationState> {
     let word: String = row.cell("state")?;
-    OperationState::parse(&word).ok_or_else(|| StoreError::Corrupt { what: format!("state of an operation: {word}") })
+    OperationState::parse(&word).ok_or_else(|| StoreError::Corrupt { what: format!("unknown operation state: {word}") })
 }
 
 fn operation(row: &SqliteRow) -> Result<OperationRow> {
@@ -217,7 +217,7 @@ impl Tx {
             && new.hosts.is_empty()
             && let Some(by) = self.claim_of_console(&new.kind).await?
         {
-            return Err(StoreError::Claimed { by, what: "the same work".into() });
+            return Err(StoreError::Claimed { by, what: "this kind of operation".into() });
         }
         Ok(())
     }
@@ -263,11 +263,11 @@ impl Tx {
         .bind(OperationState::Running.as_str())
         .bind(new.started_at.0)
         .bind(new.started_at.0);
-        self.execute(query, "accepting an operation").await?;
+        self.execute(query, "creating an operation").await?;
         for host in &new.hosts {
             let query = sqlx::query("INSERT INTO operation_hosts (operation, host) VALUES (?, ?)");
             let query = query.bind(new.id.as_str()).bind(host.as_str());
-            self.execute(query, "claiming a host").await?;
+            self.execute(query, "locking a host").await?;
         }
         Ok(())
     }

@@ -45,7 +45,7 @@ impl Staged {
         refuse(data_dir, None, replace)?;
         let dir = data_dir.join(STAGING);
         remove(&dir)?;
-        DirBuilder::new().mode(0o700).create(&dir).map_err(StoreError::io("making the directory", &dir))?;
+        DirBuilder::new().mode(0o700).create(&dir).map_err(StoreError::io("creating the directory", &dir))?;
         let mut staged = Self { data_dir: data_dir.to_owned(), dir, bytes: 0, sha256: String::new() };
         (staged.bytes, staged.sha256) = copies::unseal(source, &staged.database(), unproven)?;
         Ok(staged)
@@ -73,16 +73,16 @@ impl Staged {
         let checked = async {
             whole(&copy).await.map_err(|error| match error {
                 StoreError::Corrupt { what } => {
-                    StoreError::Copy { what: format!("The copy does not hang together ({what}). Use another copy") }
+                    StoreError::Copy { what: format!("The backup is corrupt ({what}). Use another backup") }
                 }
                 other => other,
             })?;
             let tables = "SELECT COUNT(*) FROM sqlite_schema
                  WHERE name IN ('master_key_check', 'settings', 'audit', '_sqlx_migrations')";
-            let failed = |error| StoreError::driver("reading the copy", error);
+            let failed = |error| StoreError::driver("reading the backup", error);
             let row = sqlx::query(tables).fetch_one(&copy).await.map_err(failed)?;
             if row.try_get::<i64, _>(0).map_err(failed)? != 4 {
-                return Err(StoreError::Copy { what: "It is the database of something else than Quorate".into() });
+                return Err(StoreError::Copy { what: "The file is not a Quorate database".into() });
             }
             if is_later(schema(&copy).await?) {
                 return Err(later());
@@ -106,7 +106,7 @@ impl Staged {
         refuse(&data_dir, key, replace)?;
         let staged = self.database();
         if SUFFIXES.iter().skip(1).any(|suffix| data_dir::beside(&staged, suffix).exists()) {
-            let what = "The restored database was not closed; restore it again".into();
+            let what = "The restored database was not closed cleanly; run the restore again".into();
             return Err(StoreError::Copy { what });
         }
         fs::File::open(&staged).and_then(|file| file.sync_all()).map_err(StoreError::io("flushing", &staged))?;
@@ -124,20 +124,20 @@ impl Staged {
 impl Drop for Staged {
     fn drop(&mut self) {
         if let Err(error) = remove(&self.dir) {
-            tracing::warn!(error = %error, "what was staged for a restore was not removed");
+            tracing::warn!(error = %error, "cannot delete the temporary restore files");
         }
     }
 }
 
 fn later() -> StoreError {
     let what =
-        "The copy was made by a later release of Quorate than this one. Restore it with that release or a later one";
+        "The backup was created by a later release of Quorate. Restore it with that release or a later one";
     StoreError::Copy { what: what.into() }
 }
 
 /// A plain file of a console that was stopped says nothing of itself: it is as old as its newest audit row.
 async fn stamp_unless_stamped(copy: &sqlx::SqlitePool, now: Timestamp) -> Result<()> {
-    let failed = |error| StoreError::driver("reading the copy", error);
+    let failed = |error| StoreError::driver("reading the backup", error);
     let row =
         sqlx::query("SELECT COALESCE(MAX(at), ?) FROM audit").bind(now.0).fetch_one(copy).await.map_err(failed)?;
     let stamp = CopyStamp { at: Timestamp(row.try_get(0).map_err(failed)?), release: String::new() };
@@ -154,15 +154,15 @@ async fn stamp_unless_stamped(copy: &sqlx::SqlitePool, now: Timestamp) -> Result
 fn refuse(data_dir: &Path, key: Option<&MasterKey>, replace: bool) -> Result<()> {
     let conflict = |there: &str| {
         let dir = data_dir.display();
-        let what = format!("{dir} has {there}; restore into another --data-dir, or set it aside with --replace");
+        let what = format!("{dir} already contains {there}; restore into another --data-dir, or move it aside with --replace");
         Err(StoreError::Conflict { field: "data_dir", what })
     };
     if replace {
         Ok(())
     } else if data_dir.join(DATABASE_FILE).exists() {
-        conflict("a database already")
+        conflict("a database")
     } else if key.is_some_and(|key| strange_key(data_dir, key)) {
-        conflict("another master key already")
+        conflict("a different master key")
     } else {
         Ok(())
     }
@@ -183,7 +183,7 @@ fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result
         return Ok(None);
     }
     let aside = data_dir.join(format!("replaced-{}", now.to_compact()));
-    DirBuilder::new().mode(0o700).create(&aside).map_err(StoreError::io("making the directory", &aside))?;
+    DirBuilder::new().mode(0o700).create(&aside).map_err(StoreError::io("creating the directory", &aside))?;
     // The old key also goes along where it stays: the old database is nothing without it.
     if !there.contains(&data_dir.join(KEY_FILE)) && data_dir.join(KEY_FILE).exists() {
         fs::copy(data_dir.join(KEY_FILE), aside.join(KEY_FILE))
@@ -191,7 +191,7 @@ fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result
     }
     for path in there {
         let to = aside.join(path.file_name().unwrap_or_default());
-        fs::rename(&path, &to).map_err(StoreError::io("setting aside", &path))?;
+        fs::rename(&path, &to).map_err(StoreError::io("moving aside", &path))?;
     }
     data_dir::sync(&aside)?;
     data_dir::sync(data_dir)?;

@@ -16,7 +16,7 @@ impl Store {
     /// The database failed.
     pub async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, Wide)>> {
         let query = sqlx::query("SELECT at, revision FROM revision_marks WHERE cluster = ? ORDER BY at");
-        let rows = self.reader().all(query.bind(cluster.as_str()), "reading marks of revisions").await?;
+        let rows = self.reader().all(query.bind(cluster.as_str()), "reading revision timestamps").await?;
         let mark = |row: &sqlx::sqlite::SqliteRow| {
             let revision: i64 = row.cell("revision")?;
             Ok((row.at("at")?, Wide(u64::try_from(revision).unwrap_or_default())))
@@ -38,7 +38,7 @@ impl Tx {
         .bind(cluster.as_str())
         .bind(at.0)
         .bind(i64::try_from(revision.0).unwrap_or(i64::MAX));
-        self.execute(query, "noting a revision").await?;
+        self.execute(query, "recording a revision timestamp").await?;
         Ok(())
     }
 }

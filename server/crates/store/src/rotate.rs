@@ -92,7 +92,7 @@ async fn reseal(store: &Store, path: &Path, actor: &str, now: Timestamp) -> Resu
         action: "secrets.rotate".into(),
         object: "master key".into(),
         outcome: AuditOutcome::Ok,
-        detail: format!("{values} values were sealed anew"),
+        detail: format!("re-encrypted {}", quorate_domain::words::counted(values, "value")),
     };
     tx.insert_audit(&told).await?;
     tx.commit().await?;
@@ -104,8 +104,8 @@ async fn reseal(store: &Store, path: &Path, actor: &str, now: Timestamp) -> Resu
 pub(crate) fn put_in_place(key: &Path) -> Result<()> {
     let (new, kept) = (next(key), old(key));
     remove(&kept)?;
-    fs::hard_link(key, &kept).map_err(StoreError::io("keeping the old master key as", &kept))?;
-    fs::rename(&new, key).map_err(StoreError::io("putting in place", key))?;
+    fs::hard_link(key, &kept).map_err(StoreError::io("saving the previous master key as", &kept))?;
+    fs::rename(&new, key).map_err(StoreError::io("installing", key))?;
     data_dir::sync(key.parent().unwrap_or(Path::new("/")))
 }
 
@@ -163,7 +163,7 @@ const TABLES: [Table; 6] = [
     table!("master_key_check", "id", |_| Ok((CHECK.row.into(), CHECK.purpose.into()))),
 ];
 
-const DOING: &str = "sealing with the new master key";
+const DOING: &str = "re-encrypting with the new master key";
 
 impl Tx {
     /// Unseals every value with the key that it was opened with, and seals it with another; answers how many there were.
@@ -200,7 +200,7 @@ impl Tx {
             let name: String = row.cell("name")?;
             if !TABLES.iter().any(|table| table.name == name) {
                 return Err(StoreError::Corrupt {
-                    what: format!("sealed values in {name}, which no key is rotated for"),
+                    what: format!("table {name} has encrypted values that key rotation does not support"),
                 });
             }
         }

@@ -15,7 +15,7 @@ use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading a second factor";
 const CHANGING: &str = "changing a second factor";
-const SPENDING: &str = "spending a code";
+const SPENDING: &str = "marking a code as used";
 
 /// A user's second factor. No `Debug`: it holds the key.
 pub struct SecondFactorRow {

@@ -73,7 +73,7 @@ impl Tx {
         .bind(sealed.key_id)
         .bind(sealed.bytes)
         .bind(now.0);
-        self.execute(query, "keeping a secret").await?;
+        self.execute(query, "saving a secret").await?;
         Ok(())
     }
 

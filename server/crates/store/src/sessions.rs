@@ -130,7 +130,7 @@ impl Tx {
         .bind(session.seen_at.0)
         .bind(session.source.as_str())
         .bind(session.browser.as_str());
-        self.execute(query, "keeping a session").await?;
+        self.execute(query, "saving a session").await?;
         Ok(())
     }
 

@@ -67,7 +67,7 @@ impl Tx {
         let query = sqlx::query(
             "INSERT INTO settings (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
         );
-        self.execute(query.bind(name).bind(cells::json(name, value)?), "setting a setting").await?;
+        self.execute(query.bind(name).bind(cells::json(name, value)?), "saving a setting").await?;
         Ok(())
     }
 
@@ -106,7 +106,7 @@ impl Tx {
         .bind(name)
         .bind(sealed.key_id)
         .bind(sealed.bytes);
-        self.execute(query, "setting a setting").await?;
+        self.execute(query, "saving a setting").await?;
         Ok(())
     }
 }

@@ -85,7 +85,7 @@ impl Tx {
         .bind(new.next_at.map(|at| at.0))
         .bind(new.last_at.map(|at| at.0))
         .bind(new.next_drill_at.map(|at| at.0));
-        self.execute(query, "keeping a schedule").await?;
+        self.execute(query, "saving a schedule").await?;
         Ok(())
     }
 

@@ -260,7 +260,7 @@ impl Tx {
         .bind(new.refused)
         .bind(new.protected)
         .bind(new.problem.clone());
-        self.execute(query, "beginning a snapshot").await?;
+        self.execute(query, "starting a snapshot").await?;
         Ok(())
     }
 
@@ -417,7 +417,7 @@ impl Tx {
     pub async fn delete_snapshot(&mut self, id: &SnapshotId) -> Result<()> {
         let row = self.snapshot(id).await?.ok_or_else(|| StoreError::not_found("snapshot", id))?;
         if row.protected || row.state == SnapshotState::Taking {
-            let why = if row.protected { "is protected" } else { "is being taken" };
+            let why = if row.protected { "is protected" } else { "is still in progress" };
             return Err(StoreError::Conflict { field: "", what: format!("{} {why}", row.name) });
         }
         let query = sqlx::query("DELETE FROM snapshots WHERE id = ?").bind(id.as_str());

@@ -30,7 +30,7 @@ pub enum SshKeyKind {
     Agent(String),
 }
 
-const READING: &str = "reading ssh keys";
+const READING: &str = "reading SSH keys";
 
 macro_rules! select {
     ($tail:literal) => {
@@ -126,7 +126,7 @@ impl Tx {
         .bind(socket.map(String::as_str))
         .bind(row.created_at.0)
         .bind(row.own_until.map(|until| until.0));
-        self.execute(query, "adding an ssh key").await?;
+        self.execute(query, "adding an SSH key").await?;
         Ok(())
     }
 
@@ -149,7 +149,7 @@ impl Tx {
         let used: Vec<&str> =
             hosts.iter().filter(|host| host.key.as_ref() == Some(id)).map(|host| host.name.as_str()).collect();
         if !used.is_empty() {
-            let what = format!("it is what {} entered with: choose another key there first", are(&used));
+            let what = format!("{} using this SSH key: select another key for each host first", are(&used));
             return Err(StoreError::Conflict { field: "", what });
         }
         self.part().await?;
@@ -159,7 +159,7 @@ impl Tx {
             let secret: Option<SecretId> =
                 self.optional(query, READING).await?.map(|row| row.parsed("secret")).transpose()?;
             let query = sqlx::query("DELETE FROM ssh_keys WHERE id = ?").bind(id.as_str());
-            self.change(query, "forgetting an ssh key", || StoreError::not_found("ssh key", id)).await?;
+            self.change(query, "removing an SSH key", || StoreError::not_found("SSH key", id)).await?;
             if let Some(secret) = secret {
                 self.delete_secret(&secret).await?;
             }

@@ -108,7 +108,7 @@ impl Store {
     /// # Errors
     /// `Busy` when the turn does not come within 10 s; `Driver`.
     pub async fn begin(&self) -> Result<Tx> {
-        let conn = self.0.writer.acquire().await.map_err(|error| StoreError::driver("beginning a change", error))?;
+        let conn = self.0.writer.acquire().await.map_err(|error| StoreError::driver("beginning a transaction", error))?;
         Tx::begin(conn, Arc::clone(&self.0.sealer)).await
     }
 
@@ -280,6 +280,6 @@ async fn prove_key(writer: &SqlitePool, sealer: &Sealer) -> Result<()> {
         .bind(sealed.bytes)
         .execute(writer)
         .await
-        .map_err(|error| StoreError::driver("writing the master key's check", error))?;
+        .map_err(|error| StoreError::driver("saving the master key check value", error))?;
     Ok(())
 }

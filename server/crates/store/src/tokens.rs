@@ -153,7 +153,7 @@ impl Tx {
         .bind(token.last_source.as_str())
         .bind(token.revoked_at.map(|at| at.0))
         .bind(token.refused.as_str());
-        self.execute(query, "keeping a token").await?;
+        self.execute(query, "saving a token").await?;
         Ok(())
     }
 
@@ -174,7 +174,7 @@ impl Tx {
     pub async fn set_token_used(&mut self, id: &TokenId, source: &str, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET last_used = ?, last_source = ?, refused = '' WHERE id = ?");
         let query = query.bind(now.0).bind(source).bind(id.as_str());
-        self.change(query, "noting a token's use", || StoreError::not_found("token", id)).await
+        self.change(query, "recording token use", || StoreError::not_found("token", id)).await
     }
 
     /// Notes that a token was used after its end, which `why` is the word for; answers whether that was not noted yet.
@@ -183,6 +183,6 @@ impl Tx {
     /// The database failed.
     pub async fn set_token_refused(&mut self, id: &TokenId, why: &str) -> Result<bool> {
         let query = sqlx::query("UPDATE tokens SET refused = ?1 WHERE id = ?2 AND refused <> ?1");
-        Ok(self.execute(query.bind(why).bind(id.as_str()), "noting a token's use").await? > 0)
+        Ok(self.execute(query.bind(why).bind(id.as_str()), "recording token use").await? > 0)
     }
 }

@@ -39,7 +39,7 @@ impl Tx {
     pub(crate) async fn begin(conn: PoolConnection<Sqlite>, sealer: Arc<Sealer>) -> Result<Self> {
         let mut tx = Self { conn, sealer, spoiled: false };
         // sqlx's own transactions lose count when SQLite ends one by itself (a full disk), and the writer with it.
-        tx.raw("BEGIN IMMEDIATE", "beginning a change").await?;
+        tx.raw("BEGIN IMMEDIATE", "beginning a transaction").await?;
         Ok(tx)
     }
 
@@ -48,7 +48,7 @@ impl Tx {
     /// # Errors
     /// `Spoiled`, `Busy`, `DiskFull`, `Driver`; nothing was kept then.
     pub async fn commit(mut self) -> Result<()> {
-        self.raw("COMMIT", "committing a change").await
+        self.raw("COMMIT", "committing a transaction").await
     }
 
     /// Takes everything back and waits until that is done; dropping does the same later.
@@ -59,7 +59,7 @@ impl Tx {
         if self.spoiled {
             return Ok(());
         }
-        self.raw("ROLLBACK", "taking a change back").await
+        self.raw("ROLLBACK", "rolling back a transaction").await
     }
 
     async fn raw(&mut self, sql: &'static str, doing: &'static str) -> Result<()> {
@@ -90,20 +90,20 @@ impl Tx {
 
     /// Begins a part that lands whole or not at all although it has several statements.
     pub(crate) async fn part(&mut self) -> Result<()> {
-        self.raw("SAVEPOINT part", "beginning a part of a change").await
+        self.raw("SAVEPOINT part", "creating a savepoint").await
     }
 
     /// Ends the part: keeps it when `result` is good, else takes it back.
     pub(crate) async fn end_part<T>(&mut self, result: Result<T>) -> Result<T> {
         match result {
             Ok(value) => {
-                self.raw("RELEASE part", "ending a part of a change").await?;
+                self.raw("RELEASE part", "releasing a savepoint").await?;
                 Ok(value)
             }
             Err(error) if self.spoiled => Err(error),
             Err(error) => {
-                self.raw("ROLLBACK TO part", "taking a part of a change back").await?;
-                self.raw("RELEASE part", "taking a part of a change back").await?;
+                self.raw("ROLLBACK TO part", "rolling back to a savepoint").await?;
+                self.raw("RELEASE part", "rolling back to a savepoint").await?;
                 Err(error)
             }
         }

@@ -207,7 +207,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_last_login(&mut self, id: &UserId, at: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE users SET last_login = ? WHERE id = ?").bind(at.0).bind(id.as_str());
-        self.change(query, "noting a login", || StoreError::not_found("user", id)).await
+        self.change(query, "recording a login", || StoreError::not_found("user", id)).await
     }
 
     /// Deletes a user with all sessions, codes and tokens.

@@ -25,7 +25,7 @@ pub struct VaultRow {
     pub identity: Option<SecretId>,
 }
 
-const READING: &str = "reading vaults";
+const READING: &str = "reading backup storage";
 
 // What is being taken counts by what it is expected to become, so that two at once do not fill one budget.
 macro_rules! select {
@@ -130,7 +130,7 @@ impl Tx {
         .bind(new.identity.as_ref().map(SecretId::as_str))
         .bind(new.vault.at.0)
         .bind(new.vault.problem.clone());
-        self.execute(query, "keeping a vault").await?;
+        self.execute(query, "saving backup storage").await?;
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl Tx {
         .bind(new.identity.as_ref().map(SecretId::as_str))
         .bind(new.vault.problem.clone())
         .bind(new.vault.id.as_str());
-        self.change(query, "changing a vault", || StoreError::not_found("vault", &new.vault.id)).await
+        self.change(query, "updating backup storage", || StoreError::not_found("backup storage", &new.vault.id)).await
     }
 
     /// Notes why a vault could not be used; empty: it could.
@@ -161,7 +161,7 @@ impl Tx {
     pub async fn set_vault_problem(&mut self, id: &VaultId, problem: &str) -> Result<()> {
         let query =
             sqlx::query("UPDATE vaults SET problem = ? WHERE id = ?").bind(problem.to_owned()).bind(id.as_str());
-        self.change(query, "noting a problem of a vault", || StoreError::not_found("vault", id)).await
+        self.change(query, "recording a backup storage error", || StoreError::not_found("backup storage", id)).await
     }
 
     /// Forgets a vault with the rows of snapshots that failed in it and of copies of the database, and its secrets. What lies in it stays there.
@@ -169,25 +169,25 @@ impl Tx {
     /// # Errors
     /// `Conflict` while it has snapshots or schedules; `NotFound`.
     pub async fn delete_vault(&mut self, id: &VaultId) -> Result<()> {
-        let row = self.vault(id).await?.ok_or_else(|| StoreError::not_found("vault", id))?;
+        let row = self.vault(id).await?.ok_or_else(|| StoreError::not_found("backup storage", id))?;
         if row.vault.snapshots > 0 {
             let has = counted(row.vault.snapshots.into(), "snapshot");
-            let what = format!("the vault {} still has {has}", row.vault.name);
+            let what = format!("backup storage {} still has {has}", row.vault.name);
             return Err(StoreError::Conflict { field: "", what });
         }
         let query = sqlx::query("SELECT 1 FROM snapshot_schedules WHERE vault = ? LIMIT 1").bind(id.as_str());
         if self.optional(query, READING).await?.is_some() {
-            let what = format!("a schedule puts its snapshots into the vault {}", row.vault.name);
+            let what = format!("a snapshot schedule uses backup storage {}", row.vault.name);
             return Err(StoreError::Conflict { field: "", what });
         }
         let query = sqlx::query("SELECT 1 FROM console_schedule WHERE vault = ?").bind(id.as_str());
         if self.optional(query, READING).await?.is_some() {
-            let what = format!("the console's own database is copied into the vault {}", row.vault.name);
+            let what = format!("the console backup schedule uses backup storage {}", row.vault.name);
             return Err(StoreError::Conflict { field: "", what });
         }
         let query = sqlx::query("DELETE FROM snapshots WHERE vault = ?").bind(id.as_str());
-        self.execute(query, "forgetting failed snapshots").await?;
-        self.execute(sqlx::query("DELETE FROM vaults WHERE id = ?").bind(id.as_str()), "forgetting a vault").await?;
+        self.execute(query, "deleting failed snapshot records").await?;
+        self.execute(sqlx::query("DELETE FROM vaults WHERE id = ?").bind(id.as_str()), "removing backup storage").await?;
         for secret in [row.secret, row.identity].into_iter().flatten() {
             self.delete_secret(&secret).await?;
         }

@@ -25,7 +25,7 @@ pub struct EtcdctlHeader {
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     /// Where it is written to refuses.
-    #[error("the file could not be written: {0}")]
+    #[error("cannot write the file: {0}")]
     Io(#[from] io::Error),
 }
 

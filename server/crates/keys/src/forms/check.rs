@@ -14,9 +14,9 @@ pub fn check(value: &[u8], syntax: Syntax) -> Result<(), FieldError> {
         Syntax::Json => "JSON",
         Syntax::Yaml => "YAML",
     };
-    let wrong = |why: String| FieldError { field: "value".into(), message: format!("This is no {name}: {why}") };
+    let wrong = |why: String| FieldError { field: "value".into(), message: format!("Invalid {name}: {why}") };
     let text = std::str::from_utf8(value)
-        .map_err(|error| wrong(format!("it is no UTF-8 text after {} bytes", error.valid_up_to())))?;
+        .map_err(|error| wrong(format!("invalid UTF-8 at byte offset {}", error.valid_up_to())))?;
     match syntax {
         Syntax::Any => Ok(()),
         Syntax::Json => json::parse(text).map_err(|error| wrong(json_words(&error))),
@@ -34,25 +34,25 @@ fn json_reason(error: &serde_json::Error) -> String {
     let said = error.to_string();
     let said = said.split(" at line ").next().unwrap_or_default();
     match said {
-        "EOF while parsing a list" => "it ends inside of a list".into(),
-        "EOF while parsing an object" => "it ends inside of an object".into(),
-        "EOF while parsing a string" => "it ends inside of a string".into(),
-        "EOF while parsing a value" => "it ends where a value should be".into(),
-        "expected `:`" => "a colon is missing after the name of a field".into(),
-        "expected `,` or `]`" => "a comma or the end of the list is missing".into(),
-        "expected `,` or `}`" => "a comma or the end of the object is missing".into(),
-        "expected value" => "there is no value here".into(),
-        "expected ident" => "a word here is none of true, false and null".into(),
-        "invalid escape" => "a backslash in a string begins no escape of JSON".into(),
-        "invalid number" => "a number is not written as JSON has it".into(),
+        "EOF while parsing a list" => "unterminated array".into(),
+        "EOF while parsing an object" => "unterminated object".into(),
+        "EOF while parsing a string" => "unterminated string".into(),
+        "EOF while parsing a value" => "unexpected end of input, expected a value".into(),
+        "expected `:`" => "expected a colon after the field name".into(),
+        "expected `,` or `]`" => "expected a comma or a closing bracket".into(),
+        "expected `,` or `}`" => "expected a comma or a closing brace".into(),
+        "expected value" => "expected a value".into(),
+        "expected ident" => "expected true, false or null".into(),
+        "invalid escape" => "invalid escape sequence in a string".into(),
+        "invalid number" => "invalid number".into(),
         "control character (\\u0000-\\u001F) found while parsing a string" => {
-            "a string holds a control character, such as a line break, that has to be escaped".into()
+            "unescaped control character, such as a line break, in a string".into()
         }
-        "key must be a string" => "the name of a field has to be a string in quotes".into(),
-        "trailing comma" => "a comma stands before the end".into(),
-        "trailing characters" => "something follows after the end of the document".into(),
+        "key must be a string" => "field names must be quoted strings".into(),
+        "trailing comma" => "trailing comma".into(),
+        "trailing characters" => "unexpected characters after the end of the document".into(),
         other if error.is_syntax() || error.is_eof() => other.to_owned(),
-        _ => "it has another shape than expected".into(),
+        _ => "unexpected structure".into(),
     }
 }
 

@@ -174,9 +174,9 @@ fn what_is_wrong_is_told_with_its_place_and_without_the_value() {
     assert_eq!(message("a: [1, 2]\nb: x", Syntax::Yaml), Ok(()));
     assert_eq!(message("any: [", Syntax::Any), Ok(()));
     let json = message("{\n  \"pass\": \"hunter2\"\n  \"b\": 1\n}", Syntax::Json);
-    assert_eq!(json, Err("This is no JSON: line 3, column 3: a comma or the end of the object is missing".into()));
+    assert_eq!(json, Err("Invalid JSON: line 3, column 3: expected a comma or a closing brace".into()));
     let yaml = message("pass: hunter2\nb: c: d\n", Syntax::Yaml).expect_err("no YAML");
-    assert!(yaml.starts_with("This is no YAML: line 2, column ") && !yaml.contains("hunter2"), "{yaml}");
+    assert!(yaml.starts_with("Invalid YAML: line 2, column ") && !yaml.contains("hunter2"), "{yaml}");
     assert_eq!(check(b"\xff", Syntax::Json).map_err(|error| error.field), Err("value".into()));
 }
 

@@ -54,8 +54,8 @@ impl Wanted {
     pub fn note(&self) -> String {
         match self.unsized_keys {
             0 => String::new(),
-            1 => "The size of one key's value is not known; scan sizes to include it.".to_owned(),
-            many => format!("The sizes of {many} keys' values are not known; scan sizes to include them."),
+            1 => "The value size of 1 key is unknown. Scan sizes to include it.".to_owned(),
+            many => format!("The value sizes of {many} keys are unknown. Scan sizes to include them."),
         }
     }
 }

@@ -225,7 +225,7 @@ fn a_size_counts_only_for_the_revision_that_was_read() {
         |search: &KeySearch| index.search(search, &Matcher::new(search).expect("all"), &Visible::all(), || false);
     let page = found(&search);
     assert_eq!(page.hits.iter().map(|hit| hit.key.0.as_slice()).collect::<Vec<_>>(), [b"a"]);
-    assert!(page.note.contains("one key's"), "{}", page.note);
+    assert!(page.note.contains("of 1 key is unknown"), "{}", page.note);
     search.max_size = Some(Wide(6));
     assert!(found(&search).hits.is_empty());
 }
@@ -245,7 +245,7 @@ fn keys_are_found_by_lease_and_by_when_they_changed() {
     assert_eq!(found(since(15_000)), ("late".to_owned(), String::new()));
     assert_eq!(found(since(10_000)).0, "early late");
     let (all, note) = found(since(-5));
-    assert_eq!((all.as_str(), note.as_str()), ("early late", "Changes are known since 1970-01-01 00:00:00 UTC."));
+    assert_eq!((all.as_str(), note.as_str()), ("early late", "Modification times are available since 1970-01-01 00:00:00 UTC."));
     assert_eq!(found(KeySearch { lease: Some(LeaseId(11)), ..KeySearch::default() }).0, "early");
 }
 

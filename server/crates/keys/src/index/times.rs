@@ -88,15 +88,16 @@ impl Times {
     /// Which keys changed at `moment` or later.
     pub fn changed(&self, moment: Timestamp) -> Changed {
         let Some(since) = self.since else {
-            return Changed { first: u64::MAX, note: "When keys changed is not known here.".to_owned() };
+            return Changed { first: u64::MAX, note: "Modification times are not available.".to_owned() };
         };
         let next = self.marks.partition_point(|(_, at)| *at < moment);
         let (last, at) = next.checked_sub(1).map_or((self.base, since), |before| self.marks[before]);
         let note = match self.marks.get(next) {
-            _ if moment < since => format!("Changes are known since {}.", since.to_utc_text()),
+            _ if moment < since => format!("Modification times are available since {}.", since.to_utc_text()),
             // Nobody looked in between, and something came.
             Some((later, until)) if moment <= self.followed && *later > last && until.since(at) > COARSE => format!(
-                "Nobody noted when keys changed between {} and {}: all that changed then is here, too.",
+                "Modification times were not recorded between {} and {}, so the results include all keys \
+                 changed in that period.",
                 at.to_utc_text(),
                 until.to_utc_text()
             ),

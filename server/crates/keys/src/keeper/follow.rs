@@ -32,7 +32,7 @@ pub(super) async fn follow(
             news = watch.next() => news?,
             () = sleep_until(quiet) => {
                 if asked {
-                    return Err(Ended::Broken("the member has said nothing for a minute".to_owned()));
+                    return Err(Ended::Broken("no response from the member for one minute".to_owned()));
                 }
                 watch.ask_progress().await?;
                 asked = true;

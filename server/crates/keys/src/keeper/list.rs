@@ -39,7 +39,7 @@ impl Waiting {
         let changes: Vec<KeyChange> = news.heard.iter().map(KeyChange::from).collect();
         self.bytes += changes.iter().map(KeyChange::bytes).sum::<usize>();
         if self.bytes > WAITING_BYTES {
-            return Err(Ended::Anew("more changed meanwhile than can be remembered".to_owned()));
+            return Err(Ended::Anew("too many keys changed during indexing".to_owned()));
         }
         if !changes.is_empty() {
             self.changes.push((changes, at));
@@ -108,7 +108,7 @@ async fn page(
 
 fn listing(error: EtcdError) -> Ended {
     match error.is_compacted() {
-        true => Ended::Anew("etcd compacted the revision away that was being listed".to_owned()),
+        true => Ended::Anew("etcd compacted the revision that was being indexed".to_owned()),
         false => error.into(),
     }
 }
@@ -131,7 +131,7 @@ async fn insert(mut index: Index, reply: RangeReply) -> Result<Index, Ended> {
 }
 
 pub(super) fn fault(error: tokio::task::JoinError) -> Ended {
-    Ended::Anew(format!("the console failed at it ({error})"))
+    Ended::Anew(format!("internal console error ({error})"))
 }
 
 impl Shared {

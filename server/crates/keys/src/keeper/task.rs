@@ -33,7 +33,7 @@ impl From<EtcdError> for Ended {
     fn from(error: EtcdError) -> Self {
         match error {
             error if error.is_denied() => Self::Denied,
-            error if error.is_compacted() => Self::Anew("etcd compacted what came after the index".to_owned()),
+            error if error.is_compacted() => Self::Anew("etcd compacted revisions that were not yet indexed".to_owned()),
             error => Self::Broken(error.to_string()),
         }
     }
@@ -43,7 +43,7 @@ impl From<WatchEnd> for Ended {
     fn from(end: WatchEnd) -> Self {
         match end {
             WatchEnd::Compacted(revision) => Self::Anew(format!(
-                "etcd compacted the changes before revision {revision} away before they were heard of"
+                "etcd compacted the changes before revision {revision} before they were indexed"
             )),
             // etcd's word for a watch whose user may not read its range.
             WatchEnd::Broken(error) => error.into(),
@@ -72,21 +72,22 @@ pub(super) async fn keep(members: Arc<dyn Members>, shared: Arc<Shared>) {
             }
         }
         match ended {
-            Ended::Broken(why) => shared.behind(format!("The watch is being taken up again: {why}.")),
+            Ended::Broken(why) => shared.behind(format!("Reconnecting the watch: {why}.")),
             Ended::Anew(why) => {
                 anew = true;
-                shared.behind(format!("Keys are listed again: {why}."));
+                shared.behind(format!("Rebuilding the key index: {why}."));
             }
             Ended::Denied => {
                 anew = true;
                 let why =
-                    "The etcd user of this cluster may not list all keys, so there is no index; pages come from etcd.";
+                    "The key index is unavailable because the cluster's etcd user cannot list all keys. Keys \
+                     are read directly from etcd.";
                 shared.write().empty(IndexPhase::Off, why.to_owned());
                 sleep(SELDOM).await;
             }
             Ended::TooLarge { why, needed, keys } => {
                 anew = true;
-                shared.write().empty(IndexPhase::TooLarge, format!("There is no index: {why}. Pages come from etcd."));
+                shared.write().empty(IndexPhase::TooLarge, format!("The key index is unavailable: {why}. Keys are read directly from etcd."));
                 shared.room_for(&*members, needed, keys).await;
             }
         }
@@ -135,15 +136,15 @@ async fn resume(client: &MemberClient, known: Known) -> Result<KeyWatch, Ended> 
     let reply = match client.range(&range, ANSWER).await {
         Err(error) if error.is_ahead() => {
             return Err(Ended::Anew(
-                "the cluster is at an earlier revision than the index, as after a restore".to_owned(),
+                "the cluster's revision is older than the index, for example after a restore".to_owned(),
             ));
         }
         reply => reply?,
     };
     if reply.cluster_id != known.cluster {
-        return Err(Ended::Anew("it is another cluster than that of the index, as after a restore".to_owned()));
+        return Err(Ended::Anew("the cluster ID has changed, for example after a restore".to_owned()));
     }
-    let other = || Ended::Anew("the cluster has other keys at the revision of the index".to_owned());
+    let other = || Ended::Anew("the cluster's keys do not match the index at the same revision".to_owned());
     if reply.count != known.keys {
         return Err(other());
     }

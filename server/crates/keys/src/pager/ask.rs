@@ -41,7 +41,7 @@ impl<'a> Asker<'a> {
 
     /// What a reader should know; empty for nothing.
     pub fn note(&self) -> String {
-        let told = |why| format!("{why}; from here on pages show revision {}.", self.revision);
+        let told = |why| format!("{why}. This and later pages show revision {}.", self.revision);
         self.renewed.map(told).unwrap_or_default()
     }
 
@@ -90,7 +90,7 @@ impl<'a> Asker<'a> {
 /// Why the cluster does not have the revision (any more), for whoever reads pages of it; none if that is not what is wrong.
 fn lost(error: &EtcdError) -> Option<&'static str> {
     if error.is_compacted() {
-        return Some("etcd has compacted the revision of the first page away");
+        return Some("etcd has compacted the revision of the first page");
     }
-    error.is_ahead().then_some("The cluster is at an earlier revision than the first page was, as after a restore")
+    error.is_ahead().then_some("The cluster's revision is older than that of the first page, for example after a restore")
 }

@@ -44,7 +44,7 @@ impl std::str::FromStr for AuditAnchor {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
-            "An anchor is what the console showed as head, v1:<row>:<64 hex digits>, or the 64 hex digits of a row's hash"
+            "The anchor must be an audit log head (v1:<row>:<64 hex digits>) or an entry hash (64 hex digits)"
                 .to_owned()
         };
         let (seq, hash) = match text.trim().split(':').collect::<Vec<_>>()[..] {
@@ -116,33 +116,34 @@ impl Walk {
 
     fn whole(&self) -> AuditVerdict {
         let mut text = match self.rows {
-            0 => "There is no row yet".to_owned(),
-            rows => format!("The trail is whole: {rows} rows, and each fits the one before it"),
+            0 => "The audit log is empty".to_owned(),
+            1 => "The audit log is intact: 1 entry verified".to_owned(),
+            rows => format!("The audit log is intact: {rows} entries verified"),
         };
         if let Some(seq) = self.found {
-            let _ = write!(text, "; the anchor is row {seq}");
+            let _ = write!(text, "; the anchor is entry {seq}");
         }
         self.verdict(AuditFinding::Whole, None, None, text)
     }
 
     fn found(&self, finding: AuditFinding, first: i64, last: Option<i64>) -> AuditVerdict {
         let rows = match last {
-            Some(last) if last > first => format!("Rows {first} to {last} are"),
-            _ => format!("Row {first} is"),
+            Some(last) if last > first => format!("Entries {first} to {last} are"),
+            _ => format!("Entry {first} is"),
         };
         let text = match finding {
             AuditFinding::Whole => String::new(),
             AuditFinding::Altered => {
-                format!("Row {first} does not fit: it was changed after it was written, or the row before it was")
+                format!("Hash mismatch at entry {first}: this entry or the previous entry was modified")
             }
             AuditFinding::Missing => format!("{rows} missing"),
             AuditFinding::CutOff if self.anchor.as_ref().is_some_and(|anchor| anchor.seq.is_none()) => format!(
-                "No row has the hash of the anchor: the end was cut off after row {}, or the trail was written anew",
+                "No entry matches the anchor: the audit log was truncated after entry {} or rewritten",
                 self.last
             ),
-            AuditFinding::CutOff => format!("{rows} missing: the end of the trail was cut off"),
+            AuditFinding::CutOff => format!("{rows} missing: the audit log was truncated"),
             AuditFinding::Rewritten => {
-                format!("Row {first} is not the one that the anchor was taken from: the trail was written anew")
+                format!("Entry {first} does not match the anchor: the audit log was rewritten")
             }
         };
         self.verdict(finding, Some(first), last, text)
@@ -244,9 +245,9 @@ mod tests {
             let verdict = walked(&rows, 6, None);
             (verdict.finding, verdict.first, verdict.last, verdict.text)
         };
-        assert_eq!(without(0, 2), (AuditFinding::Missing, Some(1), Some(2), "Rows 1 to 2 are missing".into()));
-        assert_eq!(without(2, 3), (AuditFinding::Missing, Some(3), Some(3), "Row 3 is missing".into()));
-        assert_eq!(without(4, 6), (AuditFinding::Missing, Some(5), Some(6), "Rows 5 to 6 are missing".into()));
+        assert_eq!(without(0, 2), (AuditFinding::Missing, Some(1), Some(2), "Entries 1 to 2 are missing".into()));
+        assert_eq!(without(2, 3), (AuditFinding::Missing, Some(3), Some(3), "Entry 3 is missing".into()));
+        assert_eq!(without(4, 6), (AuditFinding::Missing, Some(5), Some(6), "Entries 5 to 6 are missing".into()));
         assert_eq!(without(0, 6).0, AuditFinding::Missing);
     }
 
@@ -256,7 +257,7 @@ mod tests {
         let head = walked(&rows, 6, None).head;
         assert_eq!(head, anchor(6, &rows[5].hash));
         let verdict = walked(&rows, 6, Some(&head));
-        assert!(verdict.is_whole() && verdict.text.ends_with("the anchor is row 6"), "{}", verdict.text);
+        assert!(verdict.is_whole() && verdict.text.ends_with("the anchor is entry 6"), "{}", verdict.text);
         assert!(walked(&rows, 6, Some(&rows[2].hash.to_uppercase())).is_whole());
         // The database's own count was set back, too.
         let cut = walked(&rows[..4], 4, Some(&head));

@@ -23,7 +23,7 @@ impl Store {
     /// The database failed.
     pub async fn audit_cursor(&self, sink: &str) -> Result<AuditCursor> {
         let query = sqlx::query("SELECT shipped, at, problem, failing_since FROM audit_cursors WHERE sink = ?");
-        let row = self.reader().optional(query.bind(sink.to_owned()), "reading how far rows were sent").await?;
+        let row = self.reader().optional(query.bind(sink.to_owned()), "reading the audit log forwarding position").await?;
         let Some(row) = row else { return Ok(AuditCursor::default()) };
         Ok(AuditCursor {
             shipped: row.cell("shipped")?,
@@ -50,7 +50,7 @@ impl Tx {
         .bind(cursor.at.map(|at| at.0))
         .bind(cursor.problem.clone())
         .bind(cursor.failing_since.map(|at| at.0));
-        self.execute(query, "noting how far rows were sent").await?;
+        self.execute(query, "saving the audit log forwarding position").await?;
         Ok(())
     }
 }

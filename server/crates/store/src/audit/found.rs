@@ -76,7 +76,7 @@ impl Store {
     ) -> Result<Vec<AuditEvent>> {
         let query = bound(found!("seq < ?12 ORDER BY seq DESC LIMIT ?13"), filter, veil)?;
         let query = query.bind(before.unwrap_or(i64::MAX)).bind(limit);
-        self.reader().all(query, "reading the audit trail").await?.iter().map(event).collect()
+        self.reader().all(query, "reading the audit log").await?.iter().map(event).collect()
     }
 
     /// Events that fit, after `after` and up to `last`, oldest first.
@@ -92,6 +92,6 @@ impl Store {
     ) -> Result<Vec<AuditEvent>> {
         let query = bound(found!("seq > ?12 AND seq <= ?13 ORDER BY seq LIMIT ?14"), filter, veil)?;
         let query = query.bind(after).bind(last).bind(limit);
-        self.reader().all(query, "reading the audit trail").await?.iter().map(event).collect()
+        self.reader().all(query, "reading the audit log").await?.iter().map(event).collect()
     }
 }

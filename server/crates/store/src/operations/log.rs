@@ -19,14 +19,14 @@ fn entry(row: &SqliteRow) -> Result<LogEntry> {
         seq: row.count("seq")?,
         at: row.at("at")?,
         step: row.count("step")?,
-        kind: LogKind::parse(&word).ok_or_else(|| StoreError::Corrupt { what: format!("entry of a log: {word}") })?,
+        kind: LogKind::parse(&word).ok_or_else(|| StoreError::Corrupt { what: format!("unknown operation log entry: {word}") })?,
         detail: row.cell("detail")?,
     })
 }
 
 async fn entries(db: &mut impl Db, id: &OperationId) -> Result<Vec<LogEntry>> {
     let query = sqlx::query("SELECT seq, at, step, kind, detail FROM operation_log WHERE operation = ? ORDER BY seq");
-    db.all(query.bind(id.as_str()), "reading a log").await?.iter().map(entry).collect()
+    db.all(query.bind(id.as_str()), "reading an operation log").await?.iter().map(entry).collect()
 }
 
 impl Store {
@@ -84,7 +84,7 @@ impl Tx {
                 .bind(entry.step)
                 .bind(entry.kind.as_str())
                 .bind(entry.detail.as_str());
-        self.execute(query, "writing a log").await?;
+        self.execute(query, "writing an operation log").await?;
         let told = matches!(progress.state, OperationState::Stuck | OperationState::Waiting);
         let reason = if told { entry.detail.as_str() } else { "" };
         self.set_progress(id, progress, reason, (steps_done(progress), at_step(progress)), entry.at).await

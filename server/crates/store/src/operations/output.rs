@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 pub const LINE_MAX: usize = 4 * 1024;
 /// The most bytes of one step's output that are kept.
 pub const STEP_OUTPUT_MAX: usize = 1024 * 1024;
-const LINE_CUT: &str = " … (line cut)";
-const CAPPED: &str = "output capped at 1 MiB; the rest of this step's output was not kept";
+const LINE_CUT: &str = " … (line truncated)";
+const CAPPED: &str = "output truncated at 1 MiB; the rest of this step's output was discarded";
 
 /// A line as it comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl Tx {
         .bind(step)
         .bind(i64::try_from(size.bytes).unwrap_or(i64::MAX))
         .bind(size.capped);
-        self.execute(query, "keeping output").await?;
+        self.execute(query, "saving output").await?;
         Ok(())
     }
 
@@ -157,7 +157,7 @@ impl Tx {
     async fn take_output_numbers(&mut self, id: &OperationId, count: usize) -> Result<i64> {
         let count = i64::try_from(count).unwrap_or(i64::MAX);
         let query = sqlx::query("UPDATE operations SET output_seq = output_seq + ? WHERE id = ? RETURNING output_seq");
-        let row = self.optional(query.bind(count).bind(id.as_str()), "keeping output").await?;
+        let row = self.optional(query.bind(count).bind(id.as_str()), "saving output").await?;
         let last: i64 = row.ok_or_else(|| StoreError::not_found("operation", id))?.cell("output_seq")?;
         Ok(last - count + 1)
     }
@@ -173,7 +173,7 @@ impl Tx {
         .bind(line.host.as_str())
         .bind(line.text.as_str())
 .bind(line.progress.as_ref().map(|progress| serde_json::json!(progress).to_string()));
-        self.execute(query, "keeping output").await?;
+        self.execute(query, "saving output").await?;
         Ok(())
     }
 }
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_long_line_is_cut_between_characters() {
         let kept = cap(&[new(0, "ä".repeat(5000))], &mut BTreeMap::new());
-        assert!(kept[0].text.len() <= LINE_MAX && kept[0].text.ends_with("(line cut)"));
+        assert!(kept[0].text.len() <= LINE_MAX && kept[0].text.ends_with("(line truncated)"));
         let short = new(0, "x".repeat(LINE_MAX));
         assert_eq!(cap(std::slice::from_ref(&short), &mut BTreeMap::new()), [short]);
     }
