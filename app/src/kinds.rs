@@ -29,11 +29,11 @@ pub(crate) fn start(kind: OperationKind) -> (Start, Option<&'static str>) {
         K::ReplaceMember => (Start::MemberForm("replace"), None),
         K::UpdateMemberUrls => (Start::MemberForm("addresses"), None),
         K::FinishRemoval => (Start::Review("Finish"), None),
-        K::MoveLeader => (Start::Review("Move"), None),
+        K::MoveLeader => (Start::Review("Transfer leadership"), None),
         K::PromoteMember => (Start::Review("Promote"), None),
         K::RemoveMember => (Start::Review("Remove"), None),
         K::RepairDrift => (Start::Review("Repair"), None),
-        K::ReturnFromRestore => (Start::Review("Bring back"), None),
+        K::ReturnFromRestore => (Start::Review("Revert restore"), None),
         K::RollingRestart => (Start::Review("Restart"), Some("rolling restart")),
         K::UninstallCluster => (Start::Review("Uninstall"), None),
         K::AdoptCluster

@@ -57,10 +57,10 @@ fn option(value: &str, words: &str) -> (String, String) {
 /// Where binaries may come from.
 fn source_options() -> Vec<(String, String)> {
     vec![
-        option("download", "Each host downloads them"),
-        option("push", "The console downloads, verifies and pushes them (hosts without internet)"),
-        option("package", "The hosts' package managers install and hold them (apt, dnf)"),
-        option("installed", "They are in /usr/bin already"),
+        option("download", "Download on each host"),
+        option("push", "Download and verify on the console, then upload (for offline hosts)"),
+        option("package", "Install and pin with the package manager (apt, dnf)"),
+        option("installed", "Use the existing binaries in /usr/bin"),
     ]
 }
 
@@ -98,7 +98,7 @@ impl SourceFields {
     fn view(self, task: Task) -> AnyView {
         let brings = memo(move || self.source.with(|value| source(value).brings_archive()));
         let url = move || {
-            view! { <Field label="Download URL" name="download_url" mono=true value=self.download_url error=task.field("download_url") hint="Empty: the console's own setting. Upstream's layout below it."/> }
+            view! { <Field label="Download URL" name="download_url" mono=true value=self.download_url error=task.field("download_url") hint="Leave empty to use the console's default. A mirror must use the upstream directory layout."/> }
                 .boxed()
         };
         view! {
@@ -179,7 +179,7 @@ fn everything(prefix: RwSignal<String>, words: String) -> AnyView {
             view! {
                 <div class="note tone-bad">
                     {Icon::Risk.view()}
-                    <div><p class="note-title">"The field is empty: that means everything"</p><p>{words}</p></div>
+                    <div><p class="note-title">"An empty prefix selects all keys"</p><p>{words}</p></div>
                 </div>
             }
             .boxed()
@@ -251,9 +251,9 @@ fn stages(
     let stage = memo(move || plan.with(Option::is_some));
     view! {
         <ol class="setup-steps" aria-label="Progress">
-            <li aria-current=move || (!stage.get()).then_some("step")>"Choose"</li>
+            <li aria-current=move || (!stage.get()).then_some("step")>"Configure"</li>
             <li aria-current=move || stage.get().then_some("step")>"Review the plan"</li>
-            <li>"Watch it run"</li>
+            <li>"Run"</li>
         </ol>
         {move || match plan.get() {
             Some(plan) => view! { <PlanReview plan=plan run_label=run_label back=back/> }.boxed(),

@@ -12,10 +12,11 @@ pub(crate) fn worst_first(checks: &[Check]) -> Vec<Check> {
     sorted
 }
 
-/// `2 fail · 1 to know · 14 fine`.
+/// `2 failed · 1 warning · 14 passed`.
 pub(crate) fn tally(checks: &[Check]) -> String {
     let of = |verdict| checks.iter().filter(|c| c.verdict == verdict).count();
-    let parts = [(of(Verdict::Fail), "to fix"), (of(Verdict::Warn), "to know"), (of(Verdict::Pass), "fine")];
+    let warnings = if of(Verdict::Warn) == 1 { "warning" } else { "warnings" };
+    let parts = [(of(Verdict::Fail), "failed"), (of(Verdict::Warn), warnings), (of(Verdict::Pass), "passed")];
     let said: Vec<String> = parts.into_iter().filter(|(n, _)| *n > 0).map(|(n, word)| format!("{n} {word}")).collect();
     if said.is_empty() { "no checks".into() } else { said.join(" · ") }
 }
@@ -38,7 +39,7 @@ pub(crate) fn check_list(checks: &[Check], with_subject: bool) -> AnyView {
         <ul class="checks">{not_fine.into_iter().map(|c| line(c, with_subject)).collect_view()}</ul>
         {(count > 0).then(|| view! {
             <details class="checks-fine" open=few>
-                <summary>{badge(Tone::Ok, format!("{count} fine"))}</summary>
+                <summary>{badge(Tone::Ok, format!("{count} passed"))}</summary>
                 <ul class="checks">{fine.into_iter().map(|c| line(c, with_subject)).collect_view()}</ul>
             </details>
         })}
@@ -64,9 +65,9 @@ fn line(check: Check, with_subject: bool) -> AnyView {
 
 fn word(verdict: Verdict) -> &'static str {
     match verdict {
-        Verdict::Pass => "Fine",
-        Verdict::Warn => "To know",
-        Verdict::Fail => "To fix",
+        Verdict::Pass => "Passed",
+        Verdict::Warn => "Warning",
+        Verdict::Fail => "Failed",
     }
 }
 
@@ -88,7 +89,7 @@ mod tests {
         ];
         let names: Vec<String> = worst_first(&checks).into_iter().map(|c| c.name).collect();
         assert_eq!(names, ["c", "d", "b", "a"]);
-        assert_eq!(tally(&checks), "2 to fix · 1 to know · 1 fine");
+        assert_eq!(tally(&checks), "2 failed · 1 warning · 1 passed");
         assert_eq!((worst(&checks), worst(&[])), (Verdict::Fail, Verdict::Pass));
     }
 }

@@ -17,11 +17,11 @@ pub(crate) fn tally(effects: &[EffectView]) -> String {
         (count(|e| matches!(e, EffectView::PutFile { .. })), "file"),
         (count(|e| matches!(e, EffectView::Etcd { .. })), "etcd call"),
         (count(|e| matches!(e, EffectView::Wait { .. })), "wait"),
-        (count(|e| matches!(e, EffectView::Record { .. })), "note"),
+        (count(|e| matches!(e, EffectView::Record { .. })), "console update"),
     ];
     let said: Vec<String> =
         parts.into_iter().filter(|(n, _)| *n > 0).map(|(n, what)| format::plural(n, what)).collect();
-    if said.is_empty() { "nothing".into() } else { said.join(" · ") }
+    if said.is_empty() { "none".into() } else { said.join(" · ") }
 }
 
 /// All of them, folded under their tally.
@@ -45,7 +45,7 @@ fn effect(effect: &EffectView) -> AnyView {
             <li class="effect">
                 <span class="effect-host">{host.clone()}</span>
                 <pre tabindex="0">"# "{command.clone()}</pre>
-                {(!unless.is_empty()).then(|| view! { <p class="muted">"left out when "{unless.clone()}</p> })}
+                {(!unless.is_empty()).then(|| view! { <p class="muted">"skipped if "{unless.clone()}</p> })}
             </li>
         }
         .boxed(),
@@ -65,7 +65,7 @@ fn effect(effect: &EffectView) -> AnyView {
         EffectView::Wait { condition, deadline_seconds } => view! {
             <li class="effect">
                 <span class="effect-host">"wait"</span>
-                <p>{condition.clone()}<span class="muted">" · at most "{deadline_seconds.to_string()}" s"</span></p>
+                <p>{condition.clone()}<span class="muted">" · timeout "{deadline_seconds.to_string()}" s"</span></p>
             </li>
         }
         .boxed(),
@@ -84,6 +84,6 @@ mod tests {
         let run = EffectView::Run { host: "a".into(), command: "id".into(), unless: String::new() };
         let call = EffectView::Etcd { call: "endpoint status".into() };
         assert_eq!(tally(&[run.clone(), run, call]), "2 commands · 1 etcd call");
-        assert_eq!(tally(&[]), "nothing");
+        assert_eq!(tally(&[]), "none");
     }
 }

@@ -18,16 +18,19 @@ use crate::data::{Boxed, memo};
 use crate::{format, live::Live, navigate::Navigator, routes, rpc, session::Session};
 use leptos::prelude::*;
 use quorate_domain::{
-    ApprovalId, OperationId,
+    ApprovalId, ClusterId, MemberId, OperationId,
+    cluster::ClusterView,
+    operation::OperationKind,
     plan::{PlanView, StartRequest, Verdict},
+    quorum::Change,
 };
 
-/// `can be undone until step 5`, as the heading says it.
+/// `can be rolled back through step 5`, as the heading says it.
 fn way_back(plan: &PlanView) -> String {
     match plan.point_of_no_return {
-        None => "can be undone at every step".into(),
-        Some(0) => "cannot be undone".into(),
-        Some(step) => format!("can be undone until step {step}"),
+        None => "can be rolled back at any step".into(),
+        Some(0) => "cannot be rolled back".into(),
+        Some(step) => format!("can be rolled back through step {step}"),
     }
 }
 
@@ -37,6 +40,26 @@ fn cluster_of(plan: &PlanView) -> String {
     let known = param("cluster").parse().ok().and_then(|id| untrack(|| Live::get().cluster(&id)));
     let name = known.map(|view| view.with_untracked(|view| view.name.clone()));
     name.unwrap_or_else(|| if param("name").is_empty() { param("cluster") } else { param("name") }.to_owned())
+}
+
+/// Whether `plan` removes a member and the cluster can still lose another one afterwards.
+fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
+    let member = plan.params.get("member").and_then(|value| value.as_str()).and_then(|id| id.parse::<MemberId>().ok());
+    // The view can be stale, so the plan's own quorum check must agree.
+    let checked = plan.checks.iter().any(|check| check.name == "quorum" && check.verdict == Verdict::Pass);
+    let verdict = member.map(|member| view.roster().judge(&Change::Remove(member)));
+    plan.kind == OperationKind::RemoveMember.name()
+        && checked
+        && verdict.is_some_and(|verdict| verdict.refused.is_none() && verdict.after.can_lose() > 0)
+}
+
+/// The name that the user must type before `plan` starts. A safe removal needs none.
+fn name_to_type(plan: &PlanView, live: Live) -> Option<String> {
+    let name = plan.confirm.clone()?;
+    let id = plan.params.get("cluster").and_then(|value| value.as_str()).and_then(|id| id.parse::<ClusterId>().ok());
+    let cluster = id.and_then(|id| live.cluster(&id));
+    let safe = cluster.is_some_and(|cluster| cluster.with(|view| is_safe_removal(plan, view)));
+    (!safe).then_some(name)
 }
 
 /// The request that starts `plan` as it stands on screen.
@@ -56,6 +79,8 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     let plan = RwSignal::new(plan);
     let changed = RwSignal::new(false);
     let (typed, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let live = Live::get();
+    let required = memo(move || plan.with(|p| name_to_type(p, live)));
     let task = Task::new();
     let navigator = Navigator::get();
     let started = Callback::new(move |id: OperationId| {
@@ -65,7 +90,13 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
         navigator.go(routes::approval(&id));
     });
     let start = Callback::new(move |()| {
-        let request = plan.with_untracked(|plan| start_request(plan, &typed.get_untracked(), &reason.get_untracked()));
+        // The API always expects the confirmation, so send it for the user if none has to be typed.
+        let name = if required.with_untracked(Option::is_some) {
+            typed.get_untracked()
+        } else {
+            plan.with_untracked(|p| p.confirm.clone()).unwrap_or_default()
+        };
+        let request = plan.with_untracked(|plan| start_request(plan, &name, &reason.get_untracked()));
         task.run(move || {
             let request = request.clone();
             async move {
@@ -84,9 +115,9 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
             }
         });
     });
-    let confirm = move || plan.with(|p| p.confirm.clone()).map(|name| confirm_field(&name, typed, task));
+    let confirm = move || required.get().map(|name| confirm_field(&name, typed, task));
     let may = Signal::derive(move || {
-        plan.with(|p| p.startable() && p.confirm.as_ref().is_none_or(|name| *name == typed.read().trim()))
+        plan.with(PlanView::startable) && required.get().is_none_or(|name| name == typed.read().trim())
     });
     // A rule that was switched on since the plan was made says so at the field.
     let missed = task.field("reason");
@@ -96,7 +127,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
         }
     });
     let second = memo(move || plan.with(|p| p.second_person));
-    let label = Signal::derive(move || if second.get() { "Ask for approval" } else { run_label }.to_owned());
+    let label = Signal::derive(move || if second.get() { "Request approval" } else { run_label }.to_owned());
     let toasts = Toasts::get();
     let runbook = Callback::new(move |()| copy_text(plan.with_untracked(|p| p.runbook.clone()), toasts, "Runbook"));
     view! {
@@ -114,7 +145,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
                     {print_button()}
                 </div>
                 <p class="muted" role="status">
-                    {move || plan.with(|p| !p.startable()).then_some("It cannot start while a check says “to fix”.")}
+                    {move || plan.with(|p| !p.startable()).then_some("Fix the failed checks before you start this operation.")}
                 </p>
             </div>
         </section>
@@ -126,7 +157,7 @@ fn changed_note() -> AnyView {
     view! {
         <div class="note tone-risk">
             {Icon::Risk.view()}
-            <p>"The facts moved since you looked: nothing was started. This is the plan as it is now; review it again."</p>
+            <p>"The operation did not start because the plan has changed. Review the updated plan."</p>
         </div>
     }
     .boxed()
@@ -134,14 +165,15 @@ fn changed_note() -> AnyView {
 
 fn second_person(reason: RwSignal<String>, task: Task) -> AnyView {
     view! {
-        <div class="note tone-risk">
-            {Icon::Risk.view()}
+        <div class="note tone-info">
+            {Icon::Info.view()}
             <div>
-                <p class="note-title">"This needs a second person"</p>
-                <p>"The cluster has the two-person rule: nothing starts now. Somebody else who may run this sees the request for a day, reviews this plan, and starts it by approving."</p>
+                <p class="note-title">"Approval required"</p>
+                <p>"The two-person rule applies to this cluster. The operation starts when another authorized \
+                 user approves this plan. The request expires after 24 hours."</p>
             </div>
         </div>
-        <Field label="Reason" name="reason" value=reason error=task.field("reason") hint="The other one reads it"/>
+        <Field label="Reason" name="reason" value=reason error=task.field("reason") hint="Shown to the approver"/>
     }
     .boxed()
 }
@@ -149,19 +181,26 @@ fn second_person(reason: RwSignal<String>, task: Task) -> AnyView {
 fn confirm_field(name: &str, typed: RwSignal<String>, task: Task) -> AnyView {
     let name = name.to_owned();
     view! {
-        <p>"To go on, type "<strong>{name}</strong>"."</p>
+        <p>"To confirm, type "<strong>{name}</strong>"."</p>
         <Field label="Name" name="confirm" value=typed error=task.field("confirm")/>
     }
     .boxed()
 }
 
+/// One entry of a plan's `warnings`. The list of new client endpoints is information, not a warning.
+fn remark(text: &str) -> AnyView {
+    let (class, icon) = if text.starts_with("New client endpoints: ") {
+        ("note tone-info", Icon::Info)
+    } else {
+        ("note tone-risk", Icon::Risk)
+    };
+    let text = text.to_owned();
+    view! { <li class=class>{icon.view()}<p>{text}</p></li> }.boxed()
+}
+
 pub(crate) fn review_body(plan: &PlanView) -> AnyView {
     let worst = checks::worst(&plan.checks);
-    let warnings = plan
-        .warnings
-        .iter()
-        .map(|text| view! { <li class="note tone-risk">{Icon::Risk.view()}<p>{text.clone()}</p></li> }.boxed())
-        .collect_view();
+    let warnings = plan.warnings.iter().map(|text| remark(text)).collect_view();
     view! {
         <header class="review-head">
             <h2>{plan.title.clone()}</h2>
@@ -176,7 +215,7 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
             <h3>"Checks "{badge(verdict_tone(worst), checks::tally(&plan.checks))}</h3>
             {checks::check_list(&plan.checks, true)}
         </section>
-        <section class="panel" aria-label="What will happen">
+        <section class="panel" aria-label="Planned steps">
             <h3>{format::plural(plan.steps.len(), "step")}</h3>
             {step_list(plan, None)}
         </section>
@@ -186,4 +225,33 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
 
 fn verdict_tone(verdict: Verdict) -> Tone {
     verdict.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::plan::Check;
+    use serde_json::json;
+
+    fn plan(kind: OperationKind, verdict: Verdict) -> PlanView {
+        let check =
+            Check { name: "quorum".into(), subject: String::new(), verdict, answer: String::new(), advice: String::new() };
+        PlanView { kind: kind.name().into(), params: json!({ "member": "2" }), checks: vec![check], ..sample::plan() }
+    }
+
+    #[test]
+    fn a_removal_is_safe_only_if_another_member_can_fail_afterwards() {
+        let removal = plan(OperationKind::RemoveMember, Verdict::Pass);
+        let safe = |voters, healthy| is_safe_removal(&removal, &sample::view("demo", voters, healthy));
+        assert_eq!([safe(5, 5), safe(4, 4)], [true, true]);
+        assert_eq!([safe(5, 4), safe(3, 3), safe(2, 2)], [false, false, false]);
+    }
+
+    #[test]
+    fn other_kinds_and_quorum_warnings_keep_the_typed_confirmation() {
+        let view = sample::view("demo", 5, 5);
+        assert!(!is_safe_removal(&plan(OperationKind::ReplaceMember, Verdict::Pass), &view));
+        assert!(!is_safe_removal(&plan(OperationKind::RemoveMember, Verdict::Warn), &view));
+    }
 }

@@ -152,15 +152,15 @@ pub(crate) fn times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Option<Ti
 /// How a step's state is shown.
 pub(crate) fn step_words(state: StepState) -> (Tone, &'static str) {
     match state {
-        StepState::Waiting => (Tone::Quiet, "waiting"),
+        StepState::Waiting => (Tone::Quiet, "pending"),
         StepState::Running => (Tone::Busy, "running"),
         StepState::Done => (Tone::Ok, "done"),
         StepState::Failed => (Tone::Bad, "failed"),
-        StepState::Stopped => (Tone::Risk, "stopped halfway"),
+        StepState::Stopped => (Tone::Risk, "interrupted"),
         StepState::Skipped => (Tone::Info, "skipped"),
-        StepState::Undoing => (Tone::Busy, "being undone"),
-        StepState::Undone => (Tone::Quiet, "undone"),
-        StepState::UndoFailed => (Tone::Bad, "undo failed"),
+        StepState::Undoing => (Tone::Busy, "rolling back"),
+        StepState::Undone => (Tone::Quiet, "rolled back"),
+        StepState::UndoFailed => (Tone::Bad, "rollback failed"),
     }
 }
 
@@ -168,13 +168,13 @@ pub(crate) fn step_words(state: StepState) -> (Tone, &'static str) {
 pub(crate) fn state_words(state: OperationState) -> &'static str {
     match state {
         OperationState::Running => "Running",
-        OperationState::Cancelling => "Stops as soon as it can",
-        OperationState::Waiting => "Waits for a person",
-        OperationState::Stuck => "Stuck: needs a person",
-        OperationState::Undoing => "Being undone",
+        OperationState::Cancelling => "Cancelling",
+        OperationState::Waiting => "Awaiting confirmation",
+        OperationState::Stuck => "Paused",
+        OperationState::Undoing => "Rolling back",
         OperationState::Done => "Done",
-        OperationState::Unwound => "Undone",
-        OperationState::HandedOver => "Handed over",
+        OperationState::Unwound => "Rolled back",
+        OperationState::HandedOver => "Manual completion",
     }
 }
 

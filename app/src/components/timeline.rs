@@ -32,7 +32,7 @@ pub(crate) fn merge(events: &mut Vec<ClusterEvent>, new: ClusterEvent, cap: usiz
 /// The list.
 #[component]
 pub(crate) fn Timeline(#[prop(into)] events: Signal<Vec<ClusterEvent>>) -> AnyView {
-    let none = move || events.with(Vec::is_empty).then_some("Nothing has happened since the console began to watch.");
+    let none = move || events.with(Vec::is_empty).then_some("No events since monitoring started.");
     view! {
         <ol class="timeline" tabindex="0" aria-label="Events, newest first">
             {keyed(move || events.get(), |event| event.seq.to_string(), entry)}

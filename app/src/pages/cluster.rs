@@ -1,6 +1,7 @@
 //! One cluster: is it healthy, who leads, what can I lose? Invariant: all that is shown here comes from one whole
 //! view, live; only the events are a list that grows.
 
+mod actions;
 mod backups;
 mod change;
 mod config;
@@ -20,7 +21,7 @@ use crate::{
     clock::Clock,
     components::{
         badge::Tone,
-        button::{Button, Look, link_button},
+        button::{Button, Look},
         facts::fact_list,
         field::Field,
         host_tasks::host_tasks,
@@ -44,7 +45,7 @@ use crate::{
 };
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
-    Action, ClusterId, HostId,
+    Action, ClusterId, HostId, MemberId,
     cluster::{ClusterEvent, ClusterView, HealthReason, Reach, Scheme},
     host_task::HostTask,
     live::LiveMessage,
@@ -54,6 +55,9 @@ use quorate_domain::{
 
 /// Events kept on the page.
 const EVENTS_KEPT: usize = 200;
+
+/// The toast after a cluster is removed from the console.
+const REMOVED: &str = "Cluster removed from the console. Its members were not changed.";
 
 /// The overview.
 #[component]
@@ -123,7 +127,6 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
     let Some(view) = seeded(page) else { return gone() };
     let wanted = id.clone();
     let again = reread_tasks(id.clone(), tasks);
-    let (navigator, toasts) = (Navigator::get(), Toasts::get());
     let reloaded = id.clone();
     let reload = move || {
         missed(events, reloaded.clone());
@@ -132,10 +135,6 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
     Live::get().keep_current(reload, move |message| match message {
         LiveMessage::ClusterEvent { event } if event.cluster == wanted => {
             events.update(|events| merge(events, event, EVENTS_KEPT));
-        }
-        LiveMessage::ClusterGone { cluster } if cluster == wanted => {
-            toasts.say("This cluster was forgotten; its members go on");
-            navigator.go(routes::FLEET);
         }
         // A task changes with its host; a new one comes with the operation that left it.
         LiveMessage::HostChanged { host } if is_of(tasks, &host) => {
@@ -153,19 +152,20 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
     let (guarded, dangerous) = (may(Action::RunGuarded), may(Action::RunDangerous));
     let rows = {
         let view = view.clone();
-        memo(move || view.with(|view| members::rows(view, guarded)))
+        memo(move || view.with(|view| members::rows(view, guarded, dangerous)))
     };
     let chosen = RwSignal::new(None);
-    let change = Callback::new(move |(member, _)| chosen.set(Some(member)));
-    let columns: &'static [Column] = if guarded { &members::WITH_CHANGE } else { &members::COLUMNS };
-    let actions = dangerous.then(|| {
-        view! {
-            {link_button(Look::Plain, kinds::path(&id, OperationKind::RollingRestart, None), "Rolling restart")}
-            {link_button(Look::Plain, routes::shrink(&id), "Shrink…")}
-            {link_button(Look::Primary, routes::add_member(&id), "Add members")}
+    let (navigator, cluster) = (Navigator::get(), id.clone());
+    let change = Callback::new(move |(member, action): (String, &'static str)| {
+        if action != members::REMOVE {
+            chosen.set(Some(member));
+        } else if let Ok(member) = member.parse::<MemberId>() {
+            navigator.go(kinds::path(&cluster, OperationKind::RemoveMember, Some(member)));
         }
-        .into_any()
     });
+    let columns: &'static [Column] = if guarded { &members::WITH_CHANGE } else { &members::COLUMNS };
+    let buttons = dangerous.then(|| actions::member_buttons(view.clone()));
+    let ready_hosts = dangerous.then(|| actions::ready_hosts(view.clone()));
     let http = {
         let view = view.clone();
         memo(move || view.with(|v| v.scheme == Scheme::Http))
@@ -177,9 +177,10 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
         <section class="panel" aria-label="Members">
             <div class="panel-head">
                 <h2>"Members"</h2>
-                <div class="page-actions">{actions}</div>
+                <div class="page-actions">{buttons}</div>
             </div>
             <DataTable caption="Members" columns=columns rows=rows on_action=change/>
+            {ready_hosts}
         </section>
         {change::dialog(view.clone(), chosen)}
         {trends::panel(id.clone(), trend)}
@@ -192,14 +193,8 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
             </section>
             <section class="panel" aria-label="About">
                 <h2>"About"</h2>
-                {about(view.clone())}
+                {about(view)}
                 {move || http.get().then(http_note)}
-                <div class="form-actions about-actions">
-                    {notes::actions(view.clone())}
-                    {two_persons::action(view.clone())}
-                    {dangerous.then(|| link_button(Look::Bare, kinds::path(&id, OperationKind::UninstallCluster, None), "Uninstall cluster…"))}
-                    <Forget view=view/>
-                </div>
             </section>
         </div>
     }
@@ -236,7 +231,8 @@ fn http_note() -> AnyView {
     view! {
         <div class="note tone-risk">
             {Icon::Risk.view()}
-            <p>"Plain http: whoever reaches the client or peer ports owns this cluster. Keep them closed to others."</p>
+            <p>"TLS is not enabled. Anyone who can reach the client or peer ports has full control of this \
+             cluster. Restrict access to these ports."</p>
         </div>
     }
     .boxed()
@@ -247,6 +243,8 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
     let live = Live::get();
     let clock = Clock::get();
     let id = view.with_untracked(|v| v.id.clone());
+    leave_when_removed(id.clone());
+    let menu = actions::header_menu(view.clone());
     let title = view.clone();
     let name = view.clone();
     let operation = view.clone();
@@ -292,6 +290,7 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
             <h1>{move || name.with(|v| v.name.clone())}</h1>
             <div class="cluster-health" role="status" aria-live="polite">{move || health.get().view()}</div>
             <p class="cluster-facts">{move || facts.get()}</p>
+            {menu}
         </header>
         {notes::labels(noted.clone())}
         {notes::banner(noted)}
@@ -314,11 +313,26 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
     .boxed()
 }
 
+/// Returns to the cluster list when this cluster is removed from the console.
+fn leave_when_removed(id: ClusterId) {
+    let (navigator, toasts) = (Navigator::get(), Toasts::get());
+    Live::get().subscribe(
+        || {},
+        move |message| match message {
+            LiveMessage::ClusterGone { cluster } if cluster == id => {
+                toasts.say(REMOVED);
+                navigator.go(routes::FLEET);
+            }
+            _ => {}
+        },
+    );
+}
+
 /// What a rescue left open on hosts that it went on without; none if nothing is.
 fn not_fenced(hosts: &[String]) -> Option<(Tone, String)> {
     let (last, others) = hosts.split_last()?;
     let hosts = if others.is_empty() { last.clone() } else { format!("{} and {last}", others.join(", ")) };
-    Some((Tone::Bad, format!("Not fenced: the old etcd on {hosts} serves old data if it starts")))
+    Some((Tone::Bad, format!("Not fenced: the old etcd on {hosts} will serve stale data if it starts")))
 }
 
 /// An alarm of the cluster; the page that it is about, which is at `href`, says more itself.
@@ -363,18 +377,18 @@ fn about(view: ClusterSignal) -> AnyView {
             vec![
                 ("Cluster ID", v.cluster_id_hex.clone().map_or(Cell::Empty, Cell::Id)),
                 (
-                    "Reached",
+                    "Connection",
                     Cell::Text(match v.reach {
-                        Reach::Direct => "directly".into(),
-                        Reach::Ssh => "through SSH".into(),
+                        Reach::Direct => "direct".into(),
+                        Reach::Ssh => "SSH tunnel".into(),
                     }),
                 ),
                 ("Scheme", Cell::Text(v.scheme.as_str().into())),
                 ("Quota", v.quota.map_or(Cell::Empty, |q| Cell::Text(crate::format::bytes(q.0)))),
                 ("Alarms", Cell::Text(if v.alarms.is_empty() { "none".into() } else { v.alarms.join(", ") })),
-                ("Asked every", Cell::Text(tick_words(v.tick_millis))),
+                ("Poll interval", Cell::Text(tick_words(v.tick_millis))),
                 ("Two-person rule", Cell::Text(if v.notes.two_persons { "on" } else { "off" }.into())),
-                ("Console's ID", Cell::Id(v.id.to_string())),
+                ("ID in console", Cell::Id(v.id.to_string())),
             ]
         })
     });
@@ -401,16 +415,12 @@ fn Older(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) -> AnyView {
         });
     });
     let worth = move || events.with(|e| e.len() >= 50 && e.len() < EVENTS_KEPT);
-    view! { {move || worth().then(|| view! { <Button label="Older" look=Look::Bare busy=task.busy on_press=more/> })} }
+    view! { {move || worth().then(|| view! { <Button label="Load older events" look=Look::Bare busy=task.busy on_press=more/> })} }
         .into_any()
 }
 
 #[component]
-fn Forget(view: ClusterSignal) -> AnyView {
-    if !Session::get().may_in(Some(&view.with_untracked(|v| v.id.clone())), Action::ForgetClusters) {
-        return ().into_any();
-    }
-    let open = RwSignal::new(false);
+fn Forget(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let typed = RwSignal::new(String::new());
     let task = Task::new();
     let toasts = Toasts::get();
@@ -429,7 +439,7 @@ fn Forget(view: ClusterSignal) -> AnyView {
                 rpc::clusters::forget_cluster(id).await?;
                 // The stream says so as well, here and in every other tab.
                 if live.quiet() {
-                    toasts.say("The cluster was forgotten; its members go on");
+                    toasts.say(REMOVED);
                     navigator.go(routes::FLEET);
                 }
                 Ok(())
@@ -438,10 +448,10 @@ fn Forget(view: ClusterSignal) -> AnyView {
     });
     let shown = name.clone();
     view! {
-        <Button label="Forget cluster…" look=Look::Bare on_press=Callback::new(move |()| open.set(true))/>
-        <Sure open=open title=format!("Forget {name}?") yes="Forget" task=task disabled=wrong on_yes=forget>
-            <p>"The console stops watching it, and drops the rules for its keys. Hosts, members and data are not touched."</p>
-            <p>"To go on, type "<strong>{shown.clone()}</strong>"."</p>
+        <Sure open=open title=format!("Remove {name} from the console?") yes="Remove from console" task=task disabled=wrong on_yes=forget>
+            <p>"The console stops monitoring this cluster and deletes its key access rules. Hosts, members and \
+             data are not changed."</p>
+            <p>"To confirm, type "<strong>{shown.clone()}</strong>"."</p>
             <Field label="Name" name="forget_name" value=typed/>
         </Sure>
     }

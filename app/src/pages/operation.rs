@@ -136,7 +136,7 @@ fn status(run: RwSignal<Run>) -> AnyView {
         <div class="run-status">
             <div role="status" aria-live="polite">{move || words()}</div>
             <progress
-                aria-label="Steps done"
+                aria-label="Steps completed"
                 max=move || done.get().1.to_string()
                 value=move || done.get().0.to_string()
             ></progress>
@@ -177,26 +177,27 @@ fn outcome(run: RwSignal<Run>) -> AnyView {
             OperationState::Waiting => Some(view! {
                 <div class="note tone-risk" role="alert">
                     {Icon::Risk.view()}
-                    <div><p class="note-title">"It waits for a person"</p><p>{reason}</p></div>
+                    <div><p class="note-title">"Confirmation required"</p><p>{reason}</p></div>
                 </div>
             }.boxed()),
             OperationState::Stuck => Some(view! {
                 <div class="note tone-bad" role="alert">
                     {Icon::Bad.view()}
                     <div>
-                        <p class="note-title">{if reason.is_empty() { "It was stopped".to_owned() } else { reason }}</p>
-                        <p>"The output of the step is below. Nothing more happens until somebody chooses."</p>
+                        <p class="note-title">{if reason.is_empty() { "The operation was stopped".to_owned() } else { reason }}</p>
+                        <p>"The operation is paused until you choose an action. The step's output is below."</p>
                     </div>
                 </div>
             }.boxed()),
             OperationState::Done if of_keys => {
-                let to = cluster.map(|id| link_button(Look::Primary, routes::cluster_keys(&id), "To the keys"));
+                let to = cluster.map(|id| link_button(Look::Primary, routes::cluster_keys(&id), "View keys"));
                 Some(view! {
                     <div class="note tone-ok">
                         {Icon::Ok.view()}
                         <div>
                             <p class="note-title">"Done"</p>
-                            <p>"The last line of each step's output says how many keys that were. What was there before is among the cluster's kept files for 7 days."</p>
+                            <p>"The last line of each step's output shows the number of keys. The previous values \
+                             are kept in the cluster's saved files for 7 days."</p>
                             {to}
                         </div>
                     </div>
@@ -207,21 +208,23 @@ fn outcome(run: RwSignal<Run>) -> AnyView {
                     {Icon::Ok.view()}
                     <div>
                         <p class="note-title">"Done"</p>
-                        <p>"Each step's output says how each host took it."</p>
-                        {link_button(Look::Primary, routes::SSH_KEY, "To the SSH keys")}
+                        <p>"Each step's output shows the result for each host."</p>
+                        {link_button(Look::Primary, routes::SSH_KEY, "View SSH keys")}
                     </div>
                 </div>
                 {keys.map(|keys| load(keys, |keys| keys_before(&keys)))}
             }.boxed()),
             OperationState::Done => {
                 let back = restored.as_ref().zip(cluster.as_ref()).map(|(token, id)| way_back(id, token));
-                let to = cluster.map(|id| link_button(Look::Primary, routes::cluster(&id), "To the cluster"));
+                let to = cluster.map(|id| link_button(Look::Primary, routes::cluster(&id), "View cluster"));
                 let soak = match soaked {
-                    Some(true) => "It held for 30 s after that.",
-                    Some(false) => "Within 30 s a member stopped answering, or following the leader: look at the cluster.",
-                    None => "All members answered, one leads, and a test key was read back through each.",
+                    Some(true) => "The cluster was still healthy 30 s after completion.",
+                    Some(false) => "Within 30 s of completion, a member stopped responding or following the leader. Check the \
+                     cluster.",
+                    None => "All members responded, the cluster has a leader, and a test key was read through each \
+                     member.",
                 };
-                let title = if soaked == Some(false) { "Done, but it did not hold" } else { "Done and verified" };
+                let title = if soaked == Some(false) { "Done, but the cluster is unstable" } else { "Done and verified" };
                 Some(view! {
                     <div class=if soaked == Some(false) { "note tone-risk" } else { "note tone-ok" }>
                         {if soaked == Some(false) { Icon::Risk } else { Icon::Ok }.view()}
@@ -248,8 +251,9 @@ fn way_back(cluster: &ClusterId, token: &str) -> AnyView {
     }
     let path = routes::return_from_restore(cluster, token);
     view! {
-        <p>"What was there before lies aside on each host. It can still come back; what was written since the restore would be lost then, and the review says how much that is."</p>
-        {link_button(Look::Plain, path, "Bring back what was there before…")}
+        <p>"The previous data is kept on each host, so you can revert this restore. Reverting discards all writes \
+         since the restore; the plan shows how many."</p>
+        {link_button(Look::Plain, path, "Revert restore…")}
     }
     .into_any()
 }
@@ -262,23 +266,24 @@ fn is_of_keys(kind: &str) -> bool {
 /// Words of a choice: (button, question, what it does).
 fn choice_words(choice: Choice) -> (&'static str, &'static str, &'static str) {
     match choice {
-        Choice::Proceed => ("Go on", "Go on?", "The next step begins."),
-        Choice::Retry => ("Retry", "", "Goes on with the step that failed or was stopped."),
+        Choice::Proceed => ("Continue", "Continue?", "The next step starts."),
+        Choice::Retry => ("Retry", "", "Runs the failed or interrupted step again."),
         Choice::Cancel => (
             "Cancel",
             "",
-            "Stops after the step that runs, or within one of many keys or a long wait; what to do then is asked.",
+            "Pauses the operation after the current step, or during a bulk key change or a long wait. You then \
+             choose how to proceed.",
         ),
-        Choice::Skip => ("Skip this step", "Skip the failed step?", "It is left out; the checks after it still run."),
+        Choice::Skip => ("Skip this step", "Skip the failed step?", "The step is skipped. Later checks still run."),
         Choice::Undo => (
-            "Undo everything",
-            "Undo everything?",
-            "All steps that were begun are taken back, last first, to what was there before.",
+            "Roll back",
+            "Roll back the operation?",
+            "All steps that have started are rolled back in reverse order, which restores the previous state.",
         ),
         Choice::HandOver => (
-            "Hand over",
-            "Hand the rest over?",
-            "The operation ends here and frees its hosts. The rest is yours, as a shell runbook.",
+            "Finish manually",
+            "Finish the operation manually?",
+            "The operation ends and releases its hosts. Use the shell runbook to complete the remaining steps.",
         ),
     }
 }
@@ -341,7 +346,7 @@ fn Choices(run: RwSignal<Run>, id: OperationId, refetch: Callback<()>) -> AnyVie
         }
     });
     view! {
-        <div class="form-actions run-choices" role="group" aria-label="Choices">
+        <div class="form-actions run-choices" role="group" aria-label="Operation actions">
             {move || choices.get().into_iter().map(button).collect_view()}
         </div>
         <ProblemBox problem=task.problem/>

@@ -26,16 +26,16 @@ const COLUMNS: [Column; 6] = [
     Column::text("Operation"),
     Column::text("State"),
     Column::number("Steps"),
-    Column::text("By"),
+    Column::text("Started by"),
     Column::text("Started"),
-    Column::number("Took"),
+    Column::number("Duration"),
 ];
 
 fn row(operation: &OperationSummary) -> Row {
     let state = operation.state;
     let mut words = state_words(state).to_owned();
     if state == OperationState::Stuck && !operation.reason.is_empty() {
-        words = format!("Stuck: {}", operation.reason);
+        words = format!("Paused: {}", operation.reason);
     } else if state.active() && !operation.current.is_empty() {
         words = format!("{words}: {}", operation.current);
     }
@@ -123,7 +123,7 @@ pub(crate) fn operation_rows(mut operations: Vec<OperationSummary>, cluster: Opt
     let none = memo(move || all.with(Vec::is_empty));
     view! {
         {move || if none.get() {
-            empty_state("No operations yet", "Every change to a cluster is planned, reviewed and kept here.", ().into_any())
+            empty_state("No operations yet", "Operations that change a cluster are listed here with their plans and results.", ().into_any())
         } else {
             view! { <DataTable caption="Operations" columns=&COLUMNS rows=rows filter=true/> }.boxed()
         }}
@@ -144,7 +144,7 @@ mod tests {
             updated_at: Timestamp(started + 500),
             steps_done: 1,
             current: "start etcd".into(),
-            reason: "lab2 does not answer".into(),
+            reason: "lab2 is unreachable".into(),
             ..quorate_domain::fixtures::operation()
         }
     }
@@ -187,7 +187,7 @@ mod tests {
     fn the_state_says_where_it_is_or_why_it_rests() {
         let words = |state| row(&operation(1, state, 0)).cells[1].search_text();
         assert_eq!(words(OperationState::Running), "Running: start etcd");
-        assert_eq!(words(OperationState::Stuck), "Stuck: lab2 does not answer");
+        assert_eq!(words(OperationState::Stuck), "Paused: lab2 is unreachable");
         assert_eq!(words(OperationState::Done), "Done");
     }
 }

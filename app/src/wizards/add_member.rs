@@ -10,12 +10,13 @@ use crate::{
     data::{Boxed, memo},
     format,
     pages::page_head,
-    wizards::{SourceFields, ask, cluster_and_hosts, form_end, request, stages, trimmed},
+    wizards::{SourceFields, ask, asked, cluster_and_hosts, form_end, request, stages, trimmed},
 };
 use leptos::prelude::*;
 use quorate_domain::{
     cluster::{ClusterView, MemberRole},
     host::HostSummary,
+    install::InstallMember,
     membership::AddMemberParams,
     operation::OperationKind,
     plan::PlanView,
@@ -25,9 +26,10 @@ use quorate_domain::{
 /// The page.
 #[component]
 pub(crate) fn AddMember() -> AnyView {
+    let host = asked("host");
     view! {
         {page_head("Add members", ().into_any())}
-        {load(cluster_and_hosts(), |(view, hosts)| wizard(&view, hosts))}
+        {load(cluster_and_hosts(), move |(view, hosts)| wizard(&view, hosts, &host))}
     }
     .boxed()
 }
@@ -44,9 +46,15 @@ struct Form {
     task: Task,
 }
 
-fn wizard(view: &ClusterView, hosts: Vec<HostSummary>) -> AnyView {
+/// `wanted` is the host ID in the link, if any. That host is selected and its plan is requested immediately.
+fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, wanted: &str) -> AnyView {
     let (plan, task) = (RwSignal::new(None), Task::new());
     let freed = left_behind(view, &hosts);
+    let selected = hosts.iter().find(|host| host.id.as_str() == wanted).map(|host| InstallMember {
+        host: host.id.clone(),
+        name: host.name.clone(),
+        address: String::new(),
+    });
     let form = Form {
         params: StoredValue::new(AddMemberParams::new(view.id.clone(), [])),
         voters: view.members.iter().filter(|m| m.role == MemberRole::Voter).count(),
@@ -56,6 +64,12 @@ fn wizard(view: &ClusterView, hosts: Vec<HostSummary>) -> AnyView {
         restart: RwSignal::new(false),
         task,
     };
+    if let Some(member) = selected {
+        form.choice.members.set(vec![member]);
+        Effect::new(move |_| {
+            ask(task, request(OperationKind::AddMember, &form.params()), plan);
+        });
+    }
     let name = view.name.clone();
     stages(plan, "Add", move || form_view(form, plan, &name))
 }
@@ -73,17 +87,17 @@ impl Form {
     }
 }
 
-/// What the votes will be with `new` more: "5 voters: 3 needed for a quorum, can lose 2."
+/// What the votes will be with `new` more: "5 voters after this change: 3 needed for a quorum, can lose 2."
 fn votes(voters: usize, new: usize, learners: bool) -> String {
     let has = format::plural(voters, "voter");
     match (new, learners) {
-        (0, _) => format!("{has} now, can lose {}.", Tolerance::of(voters, voters).can_lose()),
-        (_, true) => format!("{has} as now: learners have no vote."),
+        (0, _) => format!("Currently {has}, can lose {}.", Tolerance::of(voters, voters).can_lose()),
+        (_, true) => format!("Still {has}: learners do not vote."),
         (n, false) => {
             let all = voters + n;
             let lose = Tolerance::of(all, all).can_lose();
-            let even = if all.is_multiple_of(2) { " An even number tolerates no more than one fewer." } else { "" };
-            format!("{all} voters then: {} needed for a quorum, can lose {lose}.{even}", quorum(all))
+            let even = if all.is_multiple_of(2) { " An even number of voters does not improve fault tolerance." } else { "" };
+            format!("{all} voters after this change: {} needed for a quorum, can lose {lose}.{even}", quorum(all))
         }
     }
 }
@@ -91,7 +105,7 @@ fn votes(voters: usize, new: usize, learners: bool) -> String {
 fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, cluster: &str) -> AnyView {
     let t = form.task;
     let words = memo(move || votes(form.voters, form.choice.members.with(Vec::len), form.learner.get()));
-    let legend = format!("Hosts that join {cluster}");
+    let legend = format!("Hosts to add to {cluster}");
     view! {
         <form
             class="form wizard"
@@ -105,9 +119,10 @@ fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, cluster: &str) -> Any
                 {form.choice.view("New members")}
                 <p class="muted" role="status">{move || words.get()}</p>
             </section>
-            <section class="panel" aria-label="How">
-                <h2>"How"</h2>
-                <p class="muted">"Each gets the cluster’s version and settings, joins as a learner, and gets its vote once it has the log."</p>
+            <section class="panel" aria-label="Options">
+                <h2>"Options"</h2>
+                <p class="muted">"Each new member uses the cluster’s version and settings. It joins as a learner and is \
+                 promoted when it has caught up."</p>
                 {form.source.view(t)}
                 <CheckBox label="Leave as learner" name="learner" value=form.learner/>
                 <CheckBox label="Restart the other members afterwards, one at a time" name="restart" value=form.restart/>
@@ -124,10 +139,10 @@ mod tests {
 
     #[test]
     fn the_votes_to_come_are_said_before_anything_is_planned() {
-        assert_eq!(votes(3, 0, false), "3 voters now, can lose 1.");
-        assert_eq!(votes(1, 0, false), "1 voter now, can lose 0.");
-        assert_eq!(votes(3, 2, false), "5 voters then: 3 needed for a quorum, can lose 2.");
+        assert_eq!(votes(3, 0, false), "Currently 3 voters, can lose 1.");
+        assert_eq!(votes(1, 0, false), "Currently 1 voter, can lose 0.");
+        assert_eq!(votes(3, 2, false), "5 voters after this change: 3 needed for a quorum, can lose 2.");
         assert!(votes(3, 1, false).contains("3 needed for a quorum, can lose 1. An even number"));
-        assert!(votes(3, 1, true).contains("no vote"));
+        assert!(votes(3, 1, true).contains("do not vote"));
     }
 }

@@ -28,7 +28,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     let navigator = Navigator::get();
     let home = if kind == OperationKind::FinishRemoval { "hosts" } else { "clusters" };
     let back = Callback::new(move |()| navigator.go(format!("/{home}/{}", id.get_untracked())));
-    at_once((kind.label(), label), (task, plan), "Looking at the cluster and its hosts…", back)
+    at_once((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back)
 }
 
 /// `member` is an id, or `all` for those that have no favourite; for `finish_removal` it is the task's, for `return_from_restore` a token.

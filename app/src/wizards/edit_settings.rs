@@ -51,7 +51,7 @@ fn number<N: FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>) -> 
     }
     let number = text.parse().ok();
     if number.is_none() {
-        errors.push(FieldError { field: field.into(), message: "Give a whole number, or nothing".into() });
+        errors.push(FieldError { field: field.into(), message: "Enter a whole number, or leave the field empty".into() });
     }
     number
 }
@@ -86,7 +86,7 @@ impl Form {
             snapshot_count: number(&self.snapshot_count.read_untracked(), "snapshot_count", &mut errors),
             log_level: Some(level).filter(|level| !level.is_empty()),
         };
-        let wrong = |_| vec![FieldError { field: "cluster".into(), message: "There is no such cluster".into() }];
+        let wrong = |_| vec![FieldError { field: "cluster".into(), message: "Cluster not found".into() }];
         let cluster: ClusterId = cluster.parse().map_err(wrong)?;
         if errors.is_empty() {
             errors = settings.validate();
@@ -101,7 +101,7 @@ impl Form {
 fn form_view(form: Form, cluster: Memo<String>, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let t = form.task;
     let levels = vec![
-        option("", "as it is"),
+        option("", "unchanged"),
         option("debug", "debug"),
         option("info", "info"),
         option("warn", "warn"),
@@ -117,14 +117,15 @@ fn form_view(form: Form, cluster: Memo<String>, plan: RwSignal<Option<PlanView>>
             }
         >
             <section class="panel" aria-label="Settings">
-                <h2>"What all members share"</h2>
-                <p class="muted">"Empty fields stay as they are. The files are written first; then members restart one at a time, the leader last."</p>
+                <h2>"Settings for all members"</h2>
+                <p class="muted">"Leave a field empty to keep its value. The configuration files are written first. Members \
+                 then restart one at a time, the leader last."</p>
                 <div class="form-grid">
-                    <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=t.field("quota") hint="Writes stop when the database is this big."/>
-                    <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=t.field("auto_compaction_hours") hint="0 is off: for Kubernetes, which compacts itself."/>
-                    <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=t.field("heartbeat_millis") hint="About the round trip between members."/>
-                    <Field label="Election timeout (ms)" name="election" value=form.election error=t.field("election_millis") hint="Ten times the heartbeat is usual."/>
-                    <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=t.field("snapshot_count") hint="Raft entries between two snapshots."/>
+                    <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=t.field("quota") hint="Writes stop when the database reaches this size."/>
+                    <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=t.field("auto_compaction_hours") hint="0 disables it. Use 0 for Kubernetes, which runs its own compaction."/>
+                    <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=t.field("heartbeat_millis") hint="About the round-trip time between members."/>
+                    <Field label="Election timeout (ms)" name="election" value=form.election error=t.field("election_millis") hint="Typically 10 times the heartbeat interval."/>
+                    <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=t.field("snapshot_count") hint="Number of Raft entries between snapshots."/>
                     <Select label="Log level" name="log_level" value=form.log_level options=levels error=t.field("log_level")/>
                 </div>
                 <p class="field-error" role="status">{move || none.get()}</p>

@@ -87,7 +87,7 @@ impl Form {
 
 fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
     let t = form.task;
-    let heading = format!("Where the member that replaces {name} runs");
+    let heading = format!("Host for the replacement of {name}");
     view! {
         <form
             class="form wizard"
@@ -98,7 +98,8 @@ fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyVie
         >
             <section class="panel" aria-label="Host">
                 <h2>{heading}</h2>
-                <p class="muted">"The old member is removed first; then the new one joins as a learner and gets its vote once it has the log."</p>
+                <p class="muted">"The old member is removed first. The new member then joins as a learner and is promoted when \
+                 it has caught up."</p>
                 {form.choice.view("Host of the new member")}
             </section>
             <section class="panel" aria-label="etcd">

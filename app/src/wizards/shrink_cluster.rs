@@ -40,14 +40,14 @@ fn proposed(cluster: &ClusterView) -> String {
 }
 
 fn shrink(cluster: ClusterId, voters: &str) -> Result<PlanRequest, Vec<FieldError>> {
-    let wrong = || vec![FieldError { field: "voters".into(), message: "Give a whole number from 1".into() }];
+    let wrong = || vec![FieldError { field: "voters".into(), message: "Enter a whole number of at least 1".into() }];
     let voters = voters.trim().parse().ok().filter(|n| *n > 0).ok_or_else(wrong)?;
     request(OperationKind::ShrinkCluster, &ShrinkParams { cluster, voters, token: String::new() })
 }
 
 fn form_view(cluster: &ClusterView, voters: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let id = cluster.id.clone();
-    let now = format!("{} has {} now.", cluster.name, format::plural(cluster.tolerance.voters, "voter"));
+    let now = format!("{} currently has {}.", cluster.name, format::plural(cluster.tolerance.voters, "voter"));
     view! {
         <form
             class="form wizard"
@@ -57,9 +57,10 @@ fn form_view(cluster: &ClusterView, voters: RwSignal<String>, task: Task, plan: 
             }
         >
             <section class="panel" aria-label="Size">
-                <h2>"How many stay"</h2>
-                <p class="muted">{now}" Members that are down leave first, the leader last. Their data is set aside, their hosts are free then."</p>
-                <Field label="Voters that stay" name="voters" value=voters error=task.field("voters") hint="An odd number: an even one can lose no more."/>
+                <h2>"Target size"</h2>
+                <p class="muted">{now}" Members that are down are removed first, and the leader last. Their data is moved aside and \
+                 their hosts are released."</p>
+                <Field label="Voters to keep" name="voters" value=voters error=task.field("voters") hint="Use an odd number. An even number does not improve fault tolerance."/>
             </section>
             {form_end(task)}
         </form>

@@ -74,7 +74,7 @@ impl Form {
 
 fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
     let t = form.task;
-    let heading = format!("Where {name} is reached");
+    let heading = format!("Addresses of {name}");
     // It may have left the cluster since the page was made.
     let gone = t.field("member");
     view! {
@@ -87,9 +87,10 @@ fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyVie
         >
             <section class="panel" aria-label="Addresses">
                 <h2>{heading}</h2>
-                <p class="muted">"It is restarted once. The others learn its peer URL from etcd; who uses its client URL has to be told by you."</p>
-                <Field label="Peer URL" name="peer_url" mono=true value=form.peer_url error=t.field("peer_url") hint="Where the other members reach it."/>
-                <Field label="Client URL" name="client_url" mono=true value=form.client_url error=t.field("client_url") hint="Where clients reach it."/>
+                <p class="muted">"The member restarts once. Other members get the new peer URL from etcd. You must update \
+                 clients that use the old client URL."</p>
+                <Field label="Peer URL" name="peer_url" mono=true value=form.peer_url error=t.field("peer_url") hint="Used by other members."/>
+                <Field label="Client URL" name="client_url" mono=true value=form.client_url error=t.field("client_url") hint="Used by clients."/>
                 <p class="field-error" role="status">{move || gone.get()}</p>
             </section>
             {form_end(t)}

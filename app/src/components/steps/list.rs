@@ -28,11 +28,11 @@ fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&RunSign
     let progress = run.map(|run| progress(run, index));
     let far = run.and_then(|run| Some(how_far(*run.output.get(index)?, run.clone(), index)));
     let output = run.and_then(|run| Some(output_box(*run.output.get(index)?, run.clone(), index)));
-    let undo = if run.is_none() { effects_fold("Undo", &step.undo) } else { ().into_any() };
+    let undo = if run.is_none() { effects_fold("Rollback", &step.undo) } else { ().into_any() };
     let no_return =
-        no_return.then(|| view! { <p class="no-return">"Point of no return: from here on undo is not offered"</p> });
+        no_return.then(|| view! { <p class="no-return">"Point of no return: rollback is not available from here on"</p> });
     let waits = step.waits.as_ref().map(|question| {
-        let words = format!("It waits here until a person presses “{}”", question.label);
+        let words = format!("The operation waits here until a user selects “{}”", question.label);
         view! { <li class="steps-mark"><p class="steps-wait">{words}</p></li> }.boxed()
     });
     view! {
@@ -47,7 +47,7 @@ fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&RunSign
                     {progress}
                 </div>
                 {far}
-                {effects_fold("What runs", &step.effects)}
+                {effects_fold("Details", &step.effects)}
                 {undo}
                 {output}
             </div>
@@ -93,7 +93,7 @@ fn how_far(lines: RwSignal<Vec<OutputLine>>, run: RunSignals, index: usize) -> A
         counted.get().map(|counted| {
             view! {
                 <div class="step-far">
-                    <progress value=counted.done.to_string() max=counted.of.to_string() aria-label="How far the step is"></progress>
+                    <progress value=counted.done.to_string() max=counted.of.to_string() aria-label="Step progress"></progress>
                     <span>{counted.to_string()}</span>
                 </div>
             }
@@ -139,7 +139,7 @@ mod tests {
         let of =
             |title, names: &[&str]| targets(title, &names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         assert_eq!(of("Restart lab5", &["lab5"]), None);
-        assert_eq!(of("A throw-away etcd opens a copy of lab1's data", &["lab1"]), None);
+        assert_eq!(of("Start a temporary etcd on a copy of lab1's data", &["lab1"]), None);
         assert_eq!(of("Restart lab50", &["lab5"]).as_deref(), Some("lab5"));
         assert_eq!(of("etcd removes lab3", &["demo"]).as_deref(), Some("demo"));
         assert_eq!(of("Start lab1", &["lab1", "lab2"]).as_deref(), Some("lab1, lab2"));

@@ -49,7 +49,7 @@ fn offers(view: &ClusterView, member: &MemberView) -> Vec<Offer> {
     } else if view.leader != Some(member.id) {
         offers.push(offer(
             OperationKind::MoveLeader,
-            "Give it the lead",
+            "Transfer leadership",
             Change::MoveLeader(member.id),
             Action::RunGuarded,
         ));
@@ -61,7 +61,7 @@ fn offers(view: &ClusterView, member: &MemberView) -> Vec<Offer> {
         let mut restart = offer(kind, label, Change::Restart(member.id), dangerous);
         if !restart.possible && roster.tolerance().voters <= 2 && roster.tolerance().has_quorum() {
             restart.possible = true;
-            restart.words = "Writes stop until it is back: with one or two voters there is none to spare".into();
+            restart.words = "Writes stop during the restart: with one or two voters, quorum needs every voter".into();
         }
         offers.push(restart);
     }
@@ -92,7 +92,7 @@ pub(super) fn dialog(view: ClusterSignal, chosen: Chosen) -> AnyView {
             Some((v.id.clone(), member.id, member.name.clone(), offers(v, member)))
         })
     });
-    let title = Signal::derive(move || shown.with(|s| s.as_ref().map_or(String::new(), |s| format!("Change {}", s.2))));
+    let title = Signal::derive(move || shown.with(|s| s.as_ref().map_or(String::new(), |s| format!("Actions for {}", s.2))));
     view! {
         <Dialog open=open title=title>
             {move || shown.get().map(|(cluster, member, _, offers)| list(&cluster, member, offers))}
@@ -111,7 +111,7 @@ fn list(cluster: &ClusterId, member: MemberId, offers: Vec<Offer>) -> AnyView {
                 let href = kinds::path(cluster, offer.kind, Some(member));
                 view! { <a class=Look::Plain.class() href=href>{offer.label}</a> }.boxed()
             } else {
-                view! { <span class="offer-not">{Icon::Risk.view()}{offer.label}</span> }.boxed()
+                view! { <span class="offer-not">{Icon::Quiet.view()}{offer.label}</span> }.boxed()
             };
             view! { <li>{button}<p class="muted">{offer.words}</p></li> }.boxed()
         })
@@ -142,10 +142,8 @@ mod tests {
         assert_eq!(kinds(&view, 2), all(&[(OperationKind::ReplaceMember, true)], true));
         let whole = sample::view("demo", 3, 3);
         assert_eq!(kinds(&whole, 0), all(&[], true));
-        assert_eq!(
-            offers(&whole, &whole.members[0])[2].words,
-            "3 of 3 alive, can lose 1; after this step 2 of 2 needed, none to spare"
-        );
+        let verdict = whole.roster().judge(&Change::Remove(whole.members[0].id));
+        assert_eq!(offers(&whole, &whole.members[0])[2].words, verdict.words());
     }
 
     #[test]

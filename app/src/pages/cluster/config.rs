@@ -57,14 +57,15 @@ fn configurations(view: ClusterSignal) -> AnyView {
             <div class="panel-head">
                 <h2>"Configuration"</h2>
                 <div class="page-actions">
-                    <Button label="Read again" busy=task.busy on_press=read/>
+                    <Button label="Refresh" busy=task.busy on_press=read/>
                     {may.then(|| link_button(Look::Plain, settings, "Change settings…"))}
                     {move || (may && drifted()).then(|| link_button(Look::Primary, repair.clone(), "Repair…"))}
                 </div>
             </div>
-            <p class="muted">"What all members share is expected as most of them have it; names, addresses and peers as the cluster confirms them."</p>
+            <p class="muted">"Shared settings are compared with the majority of members. Names, addresses and peers are \
+             compared with the member list."</p>
             <ProblemBox problem=task.problem/>
-            <p class="muted" role="status">{move || task.busy.get().then_some("Reading the files on every host…")}</p>
+            <p class="muted" role="status">{move || task.busy.get().then_some("Reading configuration files…")}</p>
         </section>
         {move || found.with(|found| found.as_ref().map(|all| all.iter().map(member).collect_view()))}
     }
@@ -79,7 +80,7 @@ fn repairable(config: &MemberConfig) -> bool {
 fn verdict(config: &MemberConfig) -> (Tone, String) {
     match (config.problem.is_empty(), config.drift.len() + config.dead.len()) {
         (false, _) => (Tone::Bad, config.problem.clone()),
-        (true, 0) => (Tone::Ok, "as expected".into()),
+        (true, 0) => (Tone::Ok, "no drift".into()),
         (true, n) => (Tone::Risk, crate::format::plural(n, "difference")),
     }
 }
@@ -88,13 +89,13 @@ fn member(config: &MemberConfig) -> AnyView {
     let (tone, words) = verdict(config);
     let drift = config.drift.iter().map(drift_line).collect_view();
     let dead = config.dead.iter().map(|setting| {
-        view! { <li><code>{setting.clone()}</code>" stands in the unit and is ignored, because etcd is started with a configuration file"</li> }.boxed()
+        view! { <li><code>{setting.clone()}</code>" is set in the systemd unit but ignored, because etcd starts with a configuration file"</li> }.boxed()
     });
     let files = config.files.iter().map(file).collect_view();
     view! {
         <section class="panel" aria-label=config.name.clone()>
             <h3>{config.name.clone()}" "{badge(tone, words)}</h3>
-            {(!config.not_here.is_empty()).then(|| view! { <p class="note tone-info">{format!("Left alone, because {}.", config.not_here)}</p> })}
+            {(!config.not_here.is_empty()).then(|| view! { <p class="note tone-info">{format!("Not managed by the console: {}.", config.not_here)}</p> })}
             {(!config.drift.is_empty() || !config.dead.is_empty()).then(|| view! { <ul class="drift">{drift}{dead.collect_view()}</ul> })}
             {files}
         </section>
@@ -103,16 +104,16 @@ fn member(config: &MemberConfig) -> AnyView {
 }
 
 fn drift_line(drift: &Drift) -> AnyView {
-    let found = if drift.found.is_empty() { "nothing".to_owned() } else { drift.found.clone() };
+    let found = if drift.found.is_empty() { "not set".to_owned() } else { drift.found.clone() };
     let expected =
-        if drift.expected.is_empty() { "nothing, as most have it".to_owned() } else { drift.expected.clone() };
-    let by_hand = (!drift.repairable).then_some(" (not mended by a repair)");
+        if drift.expected.is_empty() { "not set, as on most members".to_owned() } else { drift.expected.clone() };
+    let by_hand = (!drift.repairable).then_some(" (must be fixed manually)");
     view! { <li><strong>{drift.what.clone()}</strong>": "<code>{found}</code>", expected "<code>{expected}</code>{by_hand}</li> }
         .boxed()
 }
 
 fn file(file: &SeenFile) -> AnyView {
-    let changes = if file.diff.is_empty() { "as expected".to_owned() } else { summary(&file.diff) };
+    let changes = if file.diff.is_empty() { "no drift".to_owned() } else { summary(&file.diff) };
     let text = if file.diff.is_empty() {
         view! { <pre class="diff" tabindex="0">{file.text.clone()}</pre> }.boxed()
     } else {
@@ -144,7 +145,7 @@ mod tests {
             dead: Vec::new(),
             drift: Vec::new(),
         };
-        assert_eq!(verdict(&config), (Tone::Ok, "as expected".into()));
+        assert_eq!(verdict(&config), (Tone::Ok, "no drift".into()));
         config.dead.push("ETCD_NAME=x".into());
         assert_eq!(verdict(&config), (Tone::Risk, "1 difference".into()));
         config.problem = "no route to the host".into();

@@ -155,7 +155,7 @@ fn logs(view: ClusterSignal) -> AnyView {
             <div class="log-tools">
                 {filters(members, member, least, text)}
                 <div class="form-actions">
-                    <Button label=Signal::derive(move || if paused.get() { "Continue" } else { "Pause" }.to_owned()) on_press=pause/>
+                    <Button label=Signal::derive(move || if paused.get() { "Resume" } else { "Pause" }.to_owned()) on_press=pause/>
                     <a class=Look::Plain.class() href=file download="">"Download"</a>
                 </div>
             </div>
@@ -177,12 +177,12 @@ fn filters(names: Vec<String>, member: RwSignal<String>, least: RwSignal<String>
     let all = std::iter::once((String::new(), "All members".to_owned()));
     let names = all.chain(names.into_iter().filter(|n| !n.is_empty()).map(|n| (n.clone(), n))).collect();
     let levels =
-        [("", "Everything"), ("info", "Info and graver"), ("warn", "Warnings and errors"), ("error", "Errors")];
+        [("", "All levels"), ("info", "Info and above"), ("warn", "Warnings and errors"), ("error", "Errors")];
     let levels = levels.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
     view! {
         <Select label="Member" name="log_member" value=member options=names/>
         <Select label="Level" name="log_level" value=least options=levels/>
-        <Field label="Containing" name="log_text" value=text/>
+        <Field label="Search" name="log_text" value=text/>
     }
     .boxed()
 }
@@ -194,16 +194,16 @@ fn status_words(link: Link, all: usize, matching: usize, waiting: Option<u64>) -
         n if n == all => lines,
         n => format!("{n} of {lines}"),
     };
-    let cut = if matching > SHOWN { format!(", the newest {SHOWN} shown") } else { String::new() };
+    let cut = if matching > SHOWN { format!(", showing the newest {SHOWN}") } else { String::new() };
     let follows = match (waiting, link) {
         (Some(0), _) => "paused".to_owned(),
         (Some(n), _) => {
-            format!("paused, {} came since", format::plural(usize::try_from(n).unwrap_or(usize::MAX), "line"))
+            format!("paused, {} received since", format::plural(usize::try_from(n).unwrap_or(usize::MAX), "line"))
         }
-        (None, Link::Live | Link::Outdated) if all == 0 => "reading the journals…".to_owned(),
-        (None, Link::Live | Link::Outdated) => "new ones come by themselves".to_owned(),
-        (None, Link::Off) => "new ones come by themselves once the page is live; “Download” works without".to_owned(),
-        (None, _) => "no connection to the console now".to_owned(),
+        (None, Link::Live | Link::Outdated) if all == 0 => "loading logs…".to_owned(),
+        (None, Link::Live | Link::Outdated) => "following".to_owned(),
+        (None, Link::Off) => "live updates are off; “Download” still works".to_owned(),
+        (None, _) => "disconnected from the console".to_owned(),
     };
     format!("{lines}{cut}: {follows}")
 }
@@ -243,7 +243,7 @@ fn meaning(explanation: &Explanation, written: &Written, view: &ClusterSignal) -
     let (href, words) = view.with_untracked(|v| way(explanation.remedy, written, v));
     view! {
         <details>
-            <summary>"What this means"</summary>
+            <summary>"Explanation"</summary>
             <p>{explanation.cause.clone()}</p>
             <p>{explanation.advice.clone()}" "<a href=href>{words}</a></p>
         </details>
@@ -257,11 +257,11 @@ fn way(remedy: Option<Remedy>, written: &Written, view: &ClusterView) -> (String
         (Some(Remedy::ReplaceMember), Some(own)) => {
             (kinds::path(&view.id, OperationKind::ReplaceMember, Some(own.id)), "Replace this member")
         }
-        (Some(Remedy::Configuration), _) => (routes::cluster_config(&view.id), "To the configuration"),
+        (Some(Remedy::Configuration), _) => (routes::cluster_config(&view.id), "View configuration"),
         (Some(Remedy::Host), _) if written.host.is_some() => {
-            (written.host.as_ref().map_or_else(String::new, routes::host), "To the host")
+            (written.host.as_ref().map_or_else(String::new, routes::host), "View host")
         }
-        _ => (routes::cluster(&view.id), "To the members"),
+        _ => (routes::cluster(&view.id), "View members"),
     }
 }
 
@@ -337,12 +337,12 @@ mod tests {
 
     #[test]
     fn the_status_tells_what_is_hidden_and_what_waits() {
-        assert_eq!(status_words(Link::Live, 0, 0, None), "0 lines: reading the journals…");
+        assert_eq!(status_words(Link::Live, 0, 0, None), "0 lines: loading logs…");
         assert_eq!(
             status_words(Link::Live, 500, 400, None),
-            "400 of 500 lines, the newest 300 shown: new ones come by themselves"
+            "400 of 500 lines, showing the newest 300: following"
         );
-        assert_eq!(status_words(Link::Live, 5, 5, Some(1)), "5 lines: paused, 1 line came since");
-        assert!(status_words(Link::Lost, 5, 5, None).contains("no connection"));
+        assert_eq!(status_words(Link::Live, 5, 5, Some(1)), "5 lines: paused, 1 line received since");
+        assert!(status_words(Link::Lost, 5, 5, None).contains("disconnected"));
     }
 }

@@ -1,5 +1,6 @@
 //! The members table: every column of `etcdctl member list` and `endpoint status`, and what the console adds.
 
+use super::actions::blocked;
 use crate::{
     components::{
         badge::Tone,
@@ -19,10 +20,10 @@ pub(super) const COLUMNS: [Column; 13] = [
     Column::pair("DB / in use"),
     Column::number("Term"),
     Column::pair("Index / applied"),
-    Column::number("Behind"),
-    Column::number("Answer"),
-    Column::text("Unit"),
-    Column::number("Seen"),
+    Column::number("Lag"),
+    Column::number("Latency"),
+    Column::text("Service"),
+    Column::number("Last seen"),
 ];
 
 /// The same with a button for what can be done with a member.
@@ -36,16 +37,23 @@ pub(super) const WITH_CHANGE: [Column; 14] = {
     all
 };
 
-/// One row a member, in the view's order; with a button for those who may change members.
-pub(super) fn rows(view: &ClusterView, may_change: bool) -> Vec<Row> {
-    let with_button = |member| {
+/// The ID of the Remove button in a row.
+pub(super) const REMOVE: &str = "remove";
+
+/// One row per member, in the view's order, with the buttons that the user may use. Remove needs quorum.
+pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Vec<Row> {
+    let mut buttons = vec![RowAction { id: "change", label: "Actions…" }];
+    if may_remove && blocked(view).is_none() {
+        buttons.push(RowAction { id: REMOVE, label: "Remove" });
+    }
+    let with_buttons = |member| {
         let mut row = row(view, member);
         if may_change {
-            row.cells.push(Cell::Actions(vec![RowAction { id: "change", label: "Change…" }]));
+            row.cells.push(Cell::Actions(buttons.clone()));
         }
         row
     };
-    view.members.iter().map(with_button).collect()
+    view.members.iter().map(with_buttons).collect()
 }
 
 fn row(view: &ClusterView, member: &MemberView) -> Row {
@@ -69,10 +77,10 @@ fn row(view: &ClusterView, member: &MemberView) -> Row {
             if urls.is_empty() { Cell::Empty } else { Cell::Mono(urls.join("\n")) },
             status.map_or(Cell::Empty, |s| Cell::text_or_dash(s.version.clone())),
             status.map_or(Cell::Empty, |s| {
-                pair(s.db_size.0, format!("{} / {}", size(s.db_size.0), size(s.db_size_in_use.0)))
+                pair(s.db_size.0, format!("{}\u{a0}/ {}", size(s.db_size.0), size(s.db_size_in_use.0)))
             }),
             number(status.map(|s| s.raft_term.0)),
-            status.map_or(Cell::Empty, |s| pair(s.raft_index.0, format!("{} / {}", s.raft_index, s.raft_applied))),
+            status.map_or(Cell::Empty, |s| pair(s.raft_index.0, format!("{}\u{a0}/ {}", s.raft_index, s.raft_applied))),
             number(view.lag(member)),
             answer(member),
             unit(member),
@@ -82,7 +90,7 @@ fn row(view: &ClusterView, member: &MemberView) -> Row {
 }
 
 fn name(view: &ClusterView, member: &MemberView) -> Cell {
-    let name = if member.name.is_empty() { "(never started)".to_owned() } else { member.name.clone() };
+    let name = if member.name.is_empty() { "(not started)".to_owned() } else { member.name.clone() };
     if view.leader == Some(member.id) {
         return Cell::Leader(name);
     }
@@ -92,11 +100,10 @@ fn name(view: &ClusterView, member: &MemberView) -> Cell {
     }
 }
 
-/// How long the last answer took; of a silent member, why there is none.
+/// The latency of the last response. An unreachable member has none.
 fn answer(member: &MemberView) -> Cell {
     match (&member.reachability, &member.status) {
-        (Reachability::Unreachable { reason, .. }, _) => Cell::Muted(reason.clone()),
-        (_, Some(s)) => Cell::Number { value: s.answer_micros.into(), text: format::millis(s.answer_micros) },
+        (Reachability::Answering, Some(s)) => Cell::Number { value: s.answer_micros.into(), text: format::millis(s.answer_micros) },
         _ => Cell::Empty,
     }
 }
@@ -105,16 +112,16 @@ fn state(view: &ClusterView, member: &MemberView) -> Cell {
     let badge = |tone, text: String| Cell::Badge { tone, text };
     let status = member.status.as_ref();
     match &member.reachability {
-        Reachability::Unreachable { since, .. } => {
+        Reachability::Unreachable { since, reason, .. } => {
             let (since, now) = (since.to_utc_text(), view.taken_at.to_utc_text());
             // The day only where it is another one.
             let shown = if since[..10] == now[..10] { &since[11..] } else { &since };
-            badge(Tone::Bad, format!("Unreachable since {shown}"))
+            badge(Tone::Bad, format!("Unreachable since {shown}: {reason}"))
         }
         Reachability::Answering => match status {
-            Some(s) if s.leader.is_none() => badge(Tone::Risk, "Answers, knows no leader".into()),
+            Some(s) if s.leader.is_none() => badge(Tone::Risk, "No leader".into()),
             Some(s) if !s.errors.is_empty() => badge(Tone::Risk, s.errors.join(", ")),
-            _ => badge(Tone::Ok, "Answers".into()),
+            _ => badge(Tone::Ok, "Healthy".into()),
         },
     }
 }
@@ -143,19 +150,31 @@ mod tests {
     #[test]
     fn every_row_has_every_column() {
         for (may_change, columns) in [(false, COLUMNS.len()), (true, WITH_CHANGE.len())] {
-            for row in rows(&sample::view("demo", 3, 2), may_change) {
+            for row in rows(&sample::view("demo", 3, 2), may_change, may_change) {
                 assert_eq!(row.cells.len(), columns);
             }
         }
     }
 
     #[test]
+    fn remove_needs_permission_and_quorum() {
+        let has_remove = |healthy, may_remove| {
+            let rows = rows(&sample::view("demo", 3, healthy), true, may_remove);
+            matches!(rows[0].cells.last(), Some(Cell::Actions(buttons)) if buttons.iter().any(|b| b.id == REMOVE))
+        };
+        assert_eq!([has_remove(3, true), has_remove(3, false), has_remove(1, true)], [true, false, false]);
+    }
+
+    #[test]
     fn a_silent_member_keeps_its_last_numbers_and_says_since_when() {
-        let rows = rows(&sample::view("demo", 3, 2), false);
+        let rows = rows(&sample::view("demo", 3, 2), false, false);
         let Cell::Badge { tone, text } = &rows[2].cells[1] else { panic!("a badge") };
         assert_eq!(*tone, Tone::Bad);
-        assert_eq!(text, "Unreachable since 22:13:20 UTC");
-        assert_eq!(rows[2].cells[10], Cell::Muted("no answer in 1 s".into()));
+        let Reachability::Unreachable { reason, .. } = sample::view("demo", 3, 2).members.remove(2).reachability else {
+            panic!("an unreachable member")
+        };
+        assert_eq!(*text, format!("Unreachable since 22:13:20 UTC: {reason}"));
+        assert_eq!(rows[2].cells[10], Cell::Empty);
         assert!(matches!(rows[2].cells[6], Cell::Number { value: 18_874_368, .. }), "db size of its last answer");
         assert_eq!(rows[2].cells[9], Cell::Empty, "no lag of a silent member");
     }

@@ -63,14 +63,14 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
     let end = Callback::new(move |()| {
         task.run(move || async move {
             rpc::fleet::end_maintenance(id.get_value()).await?;
-            toasts.say("The maintenance is over");
+            toasts.say("Maintenance window ended");
             let _ = open.try_set(false);
             Ok(())
         });
     });
     let note = move || {
         let (text, active) = said.get()?;
-        let more = active.then_some("Its alarms are silenced, and nobody else starts operations on it.");
+        let more = active.then_some("Alarms are silenced, and other users cannot start operations on this cluster.");
         let button = may.then(|| {
             let press = Callback::new(move |()| open.set(true));
             view! { <div class="form-actions"><Button label="End maintenance…" on_press=press/></div> }.boxed()
@@ -80,8 +80,9 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
     };
     view! {
         <div role="status">{move || note()}</div>
-        <Sure open=open title="End the maintenance?" yes="End it" look=Look::Primary task=task on_yes=end>
-            <p>"Alarms count again at once, and others may start operations. Tell whoever works there."</p>
+        <Sure open=open title="End the maintenance window?" yes="End maintenance" look=Look::Primary task=task on_yes=end>
+            <p>"Alarms resume immediately, and other users can start operations. Notify anyone who is working on \
+             this cluster."</p>
         </Sure>
     }
     .boxed()
@@ -92,22 +93,16 @@ pub(super) fn labels(view: ClusterSignal) -> AnyView {
     label_list(memo(move || view.with(|v| v.notes.labels.clone())))
 }
 
-/// The buttons that change notes, and their dialogs.
-pub(super) fn actions(view: ClusterSignal) -> AnyView {
+/// The dialogs that edit labels and schedule a maintenance window.
+pub(super) fn dialogs(view: ClusterSignal, labelling: RwSignal<bool>, maintaining: RwSignal<bool>) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
-    if !Session::get().may_in(Some(&id.get_value()), Action::TendClusters) {
-        return ().into_any();
-    }
-    let (labelling, maintaining) = (RwSignal::new(false), RwSignal::new(false));
     let form = move || {
         let save: Save = Arc::new(move |labels| Box::pin(rpc::fleet::set_labels(id.get_value(), labels)));
         view.with_untracked(|v| label_form(&v.notes.labels, labelling, save))
     };
     view! {
-        <Button label="Labels…" look=Look::Bare on_press=Callback::new(move |()| labelling.set(true))/>
-        <Button label="Maintenance…" look=Look::Bare on_press=Callback::new(move |()| maintaining.set(true))/>
         <Dialog open=labelling title="Labels">{form()}</Dialog>
-        <Dialog open=maintaining title="Maintenance">{maintenance_form(id, maintaining)}</Dialog>
+        <Dialog open=maintaining title="Maintenance window">{maintenance_form(id, maintaining)}</Dialog>
     }
     .boxed()
 }
@@ -120,7 +115,7 @@ fn maintenance_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView
         task.run(move || async move {
             let minutes = |of: RwSignal<String>| of.with_untracked(|text| text.parse().unwrap_or_default());
             rpc::fleet::set_maintenance(id.get_value(), minutes(after), minutes(lasts), reason.get_untracked()).await?;
-            toasts.say("The maintenance is set");
+            toasts.say("Maintenance window scheduled");
             let _ = open.try_set(false);
             Ok(())
         });
@@ -131,12 +126,13 @@ fn maintenance_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView
         [("0".to_owned(), "now".to_owned())].into_iter().chain(MINUTES.map(|m| option("in ", m))).collect();
     let lengths: Vec<(String, String)> = MINUTES.map(|m| option("", m)).into_iter().collect();
     let fields = view! {
-        <p>"Its alarms are silenced, and nobody else starts operations on it. Snapshots go on; restore drills wait."</p>
-        <Select label="Begins" name="maintenance_begins" value=after options=begins error=task.field("from")/>
-        <Select label="Lasts" name="maintenance_lasts" value=lasts options=lengths error=task.field("until")/>
-        <Field label="Reason" name="maintenance_reason" value=reason error=task.field("reason") hint="Others read it"/>
+        <p>"During the window, alarms are silenced and other users cannot start operations on this cluster. \
+         Snapshots continue. Restore drills are postponed."</p>
+        <Select label="Start" name="maintenance_begins" value=after options=begins error=task.field("from")/>
+        <Select label="Duration" name="maintenance_lasts" value=lasts options=lengths error=task.field("until")/>
+        <Field label="Reason" name="maintenance_reason" value=reason error=task.field("reason") hint="Shown to other users"/>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Set", task, open))
+    form(task, submit, fields.into_any(), yes_or_cancel("Schedule", task, open))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ const COLUMNS: [Column; 6] = [
     Column::text("Scope"),
     Column::text("Primary"),
     Column::text("TTL"),
-    Column::text("Retries for"),
+    Column::text("Retry timeout"),
     Column::text("Failsafe mode"),
     Column::text("Namespace"),
 ];
@@ -36,7 +36,8 @@ pub(super) fn panel(id: ClusterId) -> AnyView {
             view! {
                 <section class="panel" aria-label="Patroni">
                     <h2>"Patroni"</h2>
-                    <p class="muted">"These PostgreSQL clusters keep their leader here. Plans say when a gap in writes is longer than they wait."</p>
+                    <p class="muted">"These PostgreSQL clusters store their leader key in this cluster. A plan warns you if it \
+                     could interrupt writes for longer than their timeouts."</p>
                     <DataTable caption="Patroni scopes" columns=&COLUMNS rows=rows/>
                 </section>
             }

@@ -37,7 +37,7 @@ pub(super) fn panel(id: ClusterId, trend: &Trend) -> AnyView {
         <section class="panel" aria-label="Last hour">
             <h2>"Last hour"</h2>
             <ul class="trends">{keyed(move || shown.get(), key, one)}</ul>
-            <p class="muted">{move || none().then_some("Nothing to draw yet: it takes two points, half a minute apart.")}</p>
+            <p class="muted">{move || none().then_some("No data yet. Charts need two samples, taken 30 seconds apart.")}</p>
         </section>
     }
     .boxed()

@@ -3,7 +3,6 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
         dialog::Dialog,
         field::Field,
         form::{form, yes_or_cancel},
@@ -16,39 +15,30 @@ use crate::{
     live::ClusterSignal,
     navigate::Navigator,
     routes, rpc,
-    session::Session,
 };
 use leptos::prelude::*;
-use quorate_domain::{Action, ClusterId};
+use quorate_domain::ClusterId;
 
-/// `2 requests wait for a second person`, as a link to them.
+/// `2 requests are awaiting approval`, as a link to them.
 pub(super) fn note(view: ClusterSignal) -> AnyView {
     let href = view.with_untracked(|v| routes::cluster_operations(&v.id));
     let waiting = memo(move || view.with(|v| v.notes.requests));
     let words = |n: u32| match n {
-        1 => "1 request waits for a second person".to_owned(),
-        n => format!("{} wait for a second person", format::plural(n as usize, "request")),
+        1 => "1 request is awaiting approval".to_owned(),
+        n => format!("{} are awaiting approval", format::plural(n as usize, "request")),
     };
     let note = move || {
         let n = Some(waiting.get()).filter(|n| *n > 0)?;
-        Some(view! { <a class="note tone-risk" href=href.clone()>{Icon::Risk.view()}<span>{words(n)}</span></a> })
+        Some(view! { <a class="note tone-info" href=href.clone()>{Icon::Info.view()}<span>{words(n)}</span></a> })
     };
     view! { <div role="status">{move || note()}</div> }.boxed()
 }
 
-/// The button that switches it, with its dialog.
-pub(super) fn action(view: ClusterSignal) -> AnyView {
+/// The dialog that enables or disables the rule.
+pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
-    if !Session::get().may_in(Some(&id.get_value()), Action::RunDangerous) {
-        return ().into_any();
-    }
-    let open = RwSignal::new(false);
     let form = move || rule_form(id, view.with_untracked(|v| v.notes.two_persons), open);
-    view! {
-        <Button label="Two-person rule…" look=Look::Bare on_press=Callback::new(move |()| open.set(true))/>
-        <Dialog open=open title="Two-person rule">{form()}</Dialog>
-    }
-    .boxed()
+    view! { <Dialog open=open title="Two-person rule">{form()}</Dialog> }.boxed()
 }
 
 fn rule_form(id: StoredValue<ClusterId>, on: bool, open: RwSignal<bool>) -> AnyView {
@@ -60,24 +50,29 @@ fn rule_form(id: StoredValue<ClusterId>, on: bool, open: RwSignal<bool>) -> AnyV
             let _ = open.try_set(false);
             match request {
                 Some(request) => navigator.go(routes::approval(&request)),
-                None => toasts.say("The two-person rule is on"),
+                None => toasts.say("Two-person rule enabled"),
             }
             Ok(())
         });
     });
     let said = if on {
-        view! { <p>"It is on. Somebody else who may run dangerous operations here has to approve that it is switched off."</p> }.boxed()
+        view! { <p>"The two-person rule is enabled. To disable it, you need approval from another user who can run \
+         dangerous operations on this cluster."</p> }.boxed()
     } else {
         view! {
-            <p>"One person asks, another one approves the very same plan, and then it starts. That covers every start of a dangerous operation here, of one that asks for a typed name, and of deleting keys; and forgetting the cluster."</p>
-            <p>"It does not cover single keys, snapshots, imports, moving the leader, nor what is done with an operation that was approved: retry, undo, opening to clients. Two persons switch it off; on the console's own machine one can."</p>
+            <p>"One user requests an operation, and it starts when another user approves the same plan. The rule \
+             covers dangerous operations, operations that need a typed confirmation, bulk key deletion and \
+             removing the cluster from the console."</p>
+            <p>"It does not cover single-key changes, snapshots, imports or leadership transfers, or retrying, \
+             rolling back or continuing an approved operation. Disabling the rule takes two users, or one user \
+             on the console's host."</p>
         }
         .boxed()
     };
-    let yes = if on { "Ask to switch it off" } else { "Switch it on" };
+    let yes = if on { "Request to disable" } else { "Enable" };
     let fields = view! {
         {said}
-        <Field label="Reason" name="rule_reason" value=reason error=task.field("reason") hint="Stays in the audit trail"/>
+        <Field label="Reason" name="rule_reason" value=reason error=task.field("reason") hint="Recorded in the audit log"/>
     };
     form(task, submit, fields.into_any(), yes_or_cancel(yes, task, open))
 }

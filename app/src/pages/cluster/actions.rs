@@ -1,0 +1,136 @@
+//! The Actions menu in a cluster's header, and the controls that start membership changes.
+
+use super::{Forget, notes, two_persons};
+use crate::{
+    components::{
+        badge::Tone,
+        button::{Button, Look, link_button},
+        host_choice::why_not,
+        icon::Icon,
+        menu::{Does, Entry, menu},
+    },
+    data::{Boxed, memo},
+    kinds,
+    live::ClusterSignal,
+    pages::hosts::{host_state, live_hosts},
+    routes,
+    session::Session,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    Action,
+    cluster::{ClusterView, HealthReason},
+    host::HostSummary,
+    operation::OperationKind,
+};
+
+/// The maximum number of hosts offered below the members table. The wizard lists all hosts.
+const HOSTS_OFFERED: usize = 6;
+
+/// The Actions menu and its dialogs. None of these actions needs quorum.
+pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
+    let id = view.with_untracked(|v| v.id.clone());
+    let session = Session::get();
+    let may = |action| session.may_in(Some(&id), action);
+    let (tend, dangerous, forget) = (may(Action::TendClusters), may(Action::RunDangerous), may(Action::ForgetClusters));
+    let (labels, maintenance) = (RwSignal::new(false), RwSignal::new(false));
+    let (rule, removal) = (RwSignal::new(false), RwSignal::new(false));
+    let opens = |dialog: RwSignal<bool>| Does::Press(Callback::new(move |()| dialog.set(true)));
+    let uninstall = Does::Go(Signal::stored(kinds::path(&id, OperationKind::UninstallCluster, None)));
+    let entries: Vec<Entry> = [
+        (tend, "Edit labels…", opens(labels)),
+        (tend, "Schedule maintenance…", opens(maintenance)),
+        (dangerous, "Two-person rule…", opens(rule)),
+        (dangerous, "Uninstall cluster…", uninstall),
+        (forget, "Remove from console…", opens(removal)),
+    ]
+    .into_iter()
+    .filter_map(|(allowed, label, does)| allowed.then_some((label, does)))
+    .collect();
+    if entries.is_empty() {
+        return ().into_any();
+    }
+    let content = view! { <span>"Actions"</span>{Icon::Down.view()} }.into_any();
+    let button = menu("Actions", ("button", content), Signal::stored(String::new()), entries);
+    let note_dialogs = tend.then(|| notes::dialogs(view.clone(), labels, maintenance));
+    let rule_dialog = dangerous.then(|| two_persons::dialog(view.clone(), rule));
+    let removal_dialog = forget.then(|| view! { <Forget view=view open=removal/> }.boxed());
+    view! { <div class="page-actions">{button}{note_dialogs}{rule_dialog}{removal_dialog}</div> }.boxed()
+}
+
+/// Why members cannot be changed or restarted now, if they cannot.
+pub(super) fn blocked(view: &ClusterView) -> Option<&'static str> {
+    match view.health_reason() {
+        HealthReason::NoQuorum => Some("Adding, removing and restarting members requires quorum."),
+        HealthReason::Unreachable => Some("Adding, removing and restarting members requires a reachable majority."),
+        _ => None,
+    }
+}
+
+/// The buttons above the members table. Without quorum they are disabled, and the reason is shown.
+pub(super) fn member_buttons(view: ClusterSignal) -> AnyView {
+    let id = view.with_untracked(|v| v.id.clone());
+    let reason = memo(move || view.with(blocked));
+    let buttons = move || {
+        let why = reason.get();
+        let button = |look: Look, href: String, label: &'static str| {
+            if why.is_some() {
+                view! { <Button label=label look=look disabled=true/> }.boxed()
+            } else {
+                link_button(look, href, label)
+            }
+        };
+        let restart = button(Look::Plain, kinds::path(&id, OperationKind::RollingRestart, None), "Rolling restart");
+        let shrink = button(Look::Plain, routes::shrink(&id), "Shrink…");
+        let add = button(Look::Primary, routes::add_member(&id), "Add members");
+        let note = why.map(|text| view! { <p class="muted actions-reason">{text}</p> }.boxed());
+        view! { {note}{restart}{shrink}{add} }.into_any()
+    };
+    view! { {move || buttons()} }.into_any()
+}
+
+/// Whether `host` is unused, reachable and has no failed check.
+fn is_ready(host: &HostSummary) -> bool {
+    why_not(host, false).is_none() && matches!(host_state(host).0, Tone::Ok | Tone::Risk)
+}
+
+/// A link for each ready host, which opens the plan that adds it with the default options.
+pub(super) fn ready_hosts(view: ClusterSignal) -> AnyView {
+    let wizard = view.with_untracked(|v| routes::add_member(&v.id));
+    let possible = memo(move || view.with(|v| v.operation.is_none() && blocked(v).is_none()));
+    // The browser loads the hosts when the event stream connects.
+    let hosts = live_hosts(Vec::new());
+    let offers = memo(move || {
+        let offer = |host: &HostSummary| (format!("{wizard}?host={}", host.id), format!("Add {}", host.name));
+        hosts.with(|all| all.iter().filter(|host| is_ready(host)).take(HOSTS_OFFERED).map(offer).collect::<Vec<_>>())
+    });
+    let row = move || {
+        let offered = offers.get();
+        (possible.get() && !offered.is_empty()).then(|| offer_row(offered))
+    };
+    view! { {move || row()} }.into_any()
+}
+
+fn offer_row(offers: Vec<(String, String)>) -> AnyView {
+    let link = |(href, label): (String, String)| view! { <a class=Look::Plain.class() href=href>{label}</a> }.boxed();
+    let links = offers.into_iter().map(link).collect_view();
+    view! {
+        <div class="form-actions ready-hosts" role="group" aria-label="Available hosts">
+            <span class="muted">"Available hosts"</span>
+            {links}
+        </div>
+    }
+    .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn membership_changes_are_blocked_only_without_quorum() {
+        let is_blocked = |healthy| blocked(&sample::view("demo", 3, healthy)).is_some();
+        assert_eq!([is_blocked(3), is_blocked(2), is_blocked(1)], [false, false, true]);
+    }
+}
