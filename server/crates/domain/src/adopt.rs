@@ -11,23 +11,24 @@ use serde::{Deserialize, Serialize};
 
 const MAX_ENDPOINTS: usize = 16;
 
-/// Parameters of the kind `adopt_cluster`. Either `endpoint` or `host` says where to begin.
+/// Parameters of `adopt_cluster`. Discovery starts from either `endpoint` or `host`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AdoptParams {
-    /// How the cluster is called from now on.
+    /// Cluster name in the console.
     pub name: String,
-    /// Client URL of a member, or a comma-separated list. The scheme and port are optional. Found on `host` if empty.
+    /// Client URL of a member, or a comma-separated list. The scheme and port are optional. Discovered on `host` if
+    /// empty.
     #[serde(default)]
     pub endpoint: String,
-    /// A registered host that runs one of its members.
+    /// A registered host that runs a member.
     #[serde(default)]
     pub host: Option<HostId>,
-    /// How its members are reached.
+    /// Connection mode.
     #[serde(default)]
     pub reach: Reach,
-    /// What it wants from its clients, as `POST /credentials` keeps it.
+    /// ID of the client credentials stored with `POST /credentials`.
     #[serde(default)]
     pub access: Option<SecretId>,
 }
@@ -44,7 +45,7 @@ impl AdoptParams {
         check("name", names::check_name(&self.name));
         match (&self.host, self.endpoint.as_str()) {
             (None, "") => {
-                check("endpoint", Err("Give the client URL of a member, or choose a host that runs one".into()))
+                check("endpoint", Err("Enter the client URL of a member, or select a host that runs a member".into()))
             }
             (Some(_), "") => {}
             (_, url) => check("endpoint", client_urls(url, Scheme::Http).map(drop)),
@@ -61,7 +62,7 @@ pub fn client_urls(endpoints: &str, default_scheme: Scheme) -> Result<Vec<String
     let endpoints = endpoints.split(|c: char| c == ',' || c.is_whitespace()).map(|one| one.trim_matches(['"', '\'']));
     let endpoints: Vec<&str> = endpoints.filter(|one| !one.is_empty()).collect();
     if !(1..=MAX_ENDPOINTS).contains(&endpoints.len()) {
-        return Err(format!("Give 1 to {MAX_ENDPOINTS} endpoints, such as https://db1.example.net:2379"));
+        return Err(format!("Enter 1 to {MAX_ENDPOINTS} endpoints, such as https://db1.example.net:2379"));
     }
     endpoints.into_iter().map(|endpoint| client_url(endpoint, default_scheme)).collect()
 }

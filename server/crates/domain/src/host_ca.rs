@@ -5,60 +5,61 @@
 use crate::{ids::HostCaId, ssh_key::PublicHalf, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// An authority whose certificates hosts are trusted by.
+/// A trusted SSH host certificate authority (CA).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HostCa {
-    /// Id.
+    /// ID.
     pub id: HostCaId,
-    /// Its name in the console, unique.
+    /// Unique name in the console.
     pub name: String,
-    /// The addresses that it may vouch for, as in known_hosts: `*.db.example,10.0.*`.
+    /// The address patterns that the CA is trusted for, as in known_hosts: `*.db.example,10.0.*`.
     pub patterns: String,
-    /// Its public key.
+    /// The CA's public key.
     pub key: PublicHalf,
-    /// Names of the hosts that are trusted by it.
+    /// Names of the hosts that are trusted through this CA.
     pub hosts: Vec<String>,
-    /// When it was added.
+    /// When the CA was added.
     pub created_at: Timestamp,
 }
 
-/// An authority to be trusted.
+/// An SSH host CA to trust.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewHostCa {
-    /// What it is called here.
+    /// Name in the console.
     pub name: String,
-    /// The addresses that it may vouch for, separated by commas: `*` and `?` stand for any letters, `!` leaves some out.
+    /// Comma-separated address patterns that the CA is trusted for. `*` and `?` are wildcards, and `!` negates a
+    /// pattern.
     pub patterns: String,
-    /// The line of its public key file: `ssh-ed25519 AAAA…`.
+    /// The CA's public key line: `ssh-ed25519 AAAA…`.
     pub public_key: String,
 }
 
-/// Lines of a known_hosts file that a person pasted.
+/// known_hosts entries to import.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KnownHostsLines {
-    /// The lines, in any form that ssh reads: hashed names, ports, patterns and `@revoked` too.
+    /// Entries in any format that ssh accepts, including hashed names, ports, patterns and `@revoked`.
     pub known_hosts: String,
-    /// Whether the authorities of `@cert-authority` lines are trusted from now on.
+    /// Whether to trust the CAs in `@cert-authority` lines.
     #[serde(default)]
     pub host_cas: bool,
 }
 
-/// What became of hosts by pasted lines; names of hosts.
+/// The result of a known_hosts import.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LinesTaken {
-    /// They show a key that the lines name, and are trusted now.
+    /// Names of hosts whose key matches an entry. These hosts are now trusted.
     pub trusted: Vec<String>,
-    /// They show another key than the lines name, or one that these revoke: nothing is sent to them.
+    /// Names of hosts whose key differs from the entries or is revoked. Connections to them are blocked.
     pub refused: Vec<String>,
-    /// They have not shown a key yet: it is held against the lines when they do.
+    /// Names of hosts that have not presented a key yet. Their keys will be checked against the entries.
     pub waiting: Vec<String>,
-    /// Names of authorities that are trusted from now on.
+    /// Names of the newly trusted CAs.
     pub host_cas: Vec<String>,
 }
 
@@ -72,12 +73,12 @@ pub fn tidy_patterns(text: &str) -> Result<String, String> {
     for part in &parts {
         let body = part.strip_prefix('!').unwrap_or(part);
         if body.is_empty() || !body.chars().all(plain) {
-            return Err(format!("“{part}” is no pattern of addresses: use letters, digits, . : _ - and * ? for any"));
+            return Err(format!("Invalid address pattern “{part}”: use letters, digits, . : _ - and the wildcards * ?"));
         }
     }
     let tidy = parts.join(",");
     if parts.iter().all(|part| part.starts_with('!')) {
-        return Err("Say which addresses it may vouch for, such as *.db.example or 10.0.*".into());
+        return Err("Enter the addresses that this CA is trusted for, such as *.db.example or 10.0.*".into());
     }
     if tidy.len() > 500 {
         return Err("Use at most 500 characters".into());
@@ -94,12 +95,12 @@ mod tests {
         assert_eq!(tidy_patterns(" *.corp, 10.0.*\n!10.0.9.* "), Ok("*.corp,10.0.*,!10.0.9.*".into()));
         assert_eq!(tidy_patterns("[*.corp]:2222,fd00::*"), Ok("[*.corp]:2222,fd00::*".into()));
         for (wrong, words) in [
-            ("", "Say which"),
-            ("!10.0.*", "Say which"),
+            ("", "Enter the addresses"),
+            ("!10.0.*", "Enter the addresses"),
             ("*.corp,a#b", "“a#b”"),
-            ("|1|salt|hash", "no pattern"),
-            ("@revoked", "no pattern"),
-            ("!", "no pattern"),
+            ("|1|salt|hash", "Invalid address pattern"),
+            ("@revoked", "Invalid address pattern"),
+            ("!", "Invalid address pattern"),
             (&"x".repeat(501), "at most 500"),
         ] {
             let why = tidy_patterns(wrong).expect_err(wrong);

@@ -13,7 +13,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 
-/// Where the binaries come from.
+/// The source of the etcd binaries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "from")]
@@ -21,11 +21,12 @@ pub enum BinarySource {
     /// Each host downloads the archive from the download URL.
     #[default]
     Download,
-    /// The console downloads it once, verifies it, and pushes it to the hosts (hosts without internet).
+    /// The console downloads and verifies the archive once, then uploads it to the hosts. For hosts without internet
+    /// access.
     Push,
-    /// The wanted version is in /usr/bin on every host already.
+    /// The requested version is already in /usr/bin on every host.
     Installed,
-    /// Each host's package manager (apt, dnf) installs it, and holds it at that version.
+    /// Each host's package manager (apt, dnf) installs etcd and holds it at that version.
     Package,
 }
 
@@ -36,60 +37,61 @@ impl BinarySource {
     }
 }
 
-/// One member to be.
+/// A new member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct InstallMember {
     /// The host.
     pub host: HostId,
-    /// Member name; the host's name if empty.
+    /// Member name; defaults to the host's name if empty.
     #[serde(default)]
     pub name: String,
-    /// The IP address its peers and clients use; the host's own if empty.
+    /// The IP address for peers and clients; defaults to the host's address if empty.
     #[serde(default)]
     pub address: String,
 }
 
-/// Parameters of the kind `install_cluster`. Everything but `name` and `members` has a default.
+/// Parameters of `install_cluster`. Only `name` and `members` are required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct InstallParams {
     /// The cluster's name in the console.
     pub name: String,
-    /// Its members.
+    /// The members.
     pub members: Vec<InstallMember>,
-    /// etcd's version.
+    /// etcd version.
     #[serde(default = "default_version")]
     pub version: Version,
-    /// Where binaries come from.
+    /// Source of the binaries.
     #[serde(default)]
     pub source: BinarySource,
-    /// Base of the download URL, upstream's layout below it; the console's setting if empty.
+    /// Base download URL, with the upstream release layout; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
     /// Data directory.
     #[serde(default = "default_data_dir")]
     pub data_dir: String,
-    /// Port for clients.
+    /// Client port.
     #[serde(default = "default_client_port")]
     pub client_port: u16,
-    /// Port for peers.
+    /// Peer port.
     #[serde(default = "default_peer_port")]
     pub peer_port: u16,
     /// `initial-cluster-token`; generated if empty.
     #[serde(default)]
     pub token: String,
-    /// http in this release.
+    /// URL scheme. This release supports only `http`.
     #[serde(default)]
     pub scheme: Scheme,
-    /// How the console reaches the client ports.
+    /// Connection mode for the client ports.
     #[serde(default)]
     pub reach: Reach,
     /// `quota-backend-bytes`.
     #[serde(default = "default_quota")]
     pub quota: Wide,
-    /// Hours of history that periodic auto-compaction keeps; 0 switches it off (for Kubernetes, which compacts itself).
+    /// Retention of periodic auto-compaction in hours. 0 disables it, for example for Kubernetes, which runs its own
+    /// compaction.
     #[serde(default = "default_compaction")]
     pub auto_compaction_hours: u32,
     /// `heartbeat-interval` in milliseconds.
@@ -98,7 +100,7 @@ pub struct InstallParams {
     /// `election-timeout` in milliseconds.
     #[serde(default = "default_election")]
     pub election_millis: u32,
-    /// `snapshot-count`; the version's default if left out.
+    /// `snapshot-count`; the version's default if omitted.
     #[serde(default)]
     pub snapshot_count: Option<u32>,
 }
@@ -177,15 +179,15 @@ impl InstallParams {
         check("client_port", check_port(self.client_port));
         check("peer_port", check_port(self.peer_port));
         if self.client_port == self.peer_port {
-            check("peer_port", Err("Peers and clients need two ports".into()));
+            check("peer_port", Err("The peer port and the client port must differ".into()));
         }
         if !self.token.is_empty() {
             check("token", names::check_name(&self.token));
         }
         if self.scheme == Scheme::Https {
-            check("scheme", Err("This release installs http; mutual TLS comes with a later one".into()));
+            check("scheme", Err("This release can install only http clusters; mutual TLS is not supported yet".into()));
         }
-        check("quota", in_range(self.quota.0, 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd advises at most 8 GiB)"));
+        check("quota", in_range(self.quota.0, 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd recommends at most 8 GiB)"));
         check("auto_compaction_hours", in_range(self.auto_compaction_hours.into(), 0, 720, "0 (off) to 720 hours"));
         check("heartbeat_millis", in_range(self.heartbeat_millis.into(), 10, 5000, "10 to 5000 ms"));
         check("election_millis", in_range(self.election_millis.into(), 100, 50_000, "100 to 50000 ms"));
@@ -199,14 +201,14 @@ impl InstallParams {
 
 pub(crate) fn check_members(members: &[InstallMember]) -> Result<(), String> {
     if members.is_empty() {
-        return Err("Choose at least one host; three is the usual number".into());
+        return Err("Select at least one host; three are recommended".into());
     }
     if members.len() > 9 {
-        return Err("Choose at most 9 hosts".into());
+        return Err("Select at most 9 hosts".into());
     }
     let mut hosts = HashSet::new();
     if members.iter().any(|m| !hosts.insert(&m.host)) {
-        return Err("The same host is chosen twice".into());
+        return Err("The same host is selected twice".into());
     }
     let repeated = |values: Vec<&str>| {
         let mut seen = HashSet::new();
@@ -226,10 +228,10 @@ pub(crate) fn check_members(members: &[InstallMember]) -> Result<(), String> {
 pub(crate) fn check_member_address(address: &str) -> Result<(), String> {
     match address.parse::<std::net::IpAddr>() {
         Ok(ip) if ip.is_unspecified() || ip.is_loopback() => {
-            Err("Peers cannot reach this address; give the one the other hosts use".into())
+            Err("Peers cannot reach this address; enter the address that the other hosts use".into())
         }
         Ok(_) => Ok(()),
-        Err(_) => Err("etcd listens on IP addresses only; give one such as 10.0.0.11".into()),
+        Err(_) => Err("etcd listens on IP addresses only; enter an address such as 10.0.0.11".into()),
     }
 }
 
@@ -237,7 +239,7 @@ fn check_version(version: Version) -> Result<(), String> {
     if version.installable() {
         Ok(())
     } else {
-        Err(format!("etcd {version} is not installed by this console; use 3.5 or later"))
+        Err(format!("The console cannot install etcd {version}; use 3.5 or later"))
     }
 }
 
@@ -250,8 +252,8 @@ pub fn check_download_url(url: &str) -> Result<(), String> {
     let plain = url.chars().all(|c| c.is_ascii_alphanumeric() || ":/._-~%[]@".contains(c));
     match rest {
         Some(rest) if plain && !rest.is_empty() && !rest.contains('@') && url.len() <= 300 => Ok(()),
-        Some(rest) if rest.contains('@') => Err("Leave user and password out of the URL".into()),
-        _ => Err("Give an http or https URL, such as https://mirror.example.net/etcd".into()),
+        Some(rest) if rest.contains('@') => Err("Remove the user and password from the URL".into()),
+        _ => Err("Enter an http or https URL, such as https://mirror.example.net/etcd".into()),
     }
 }
 
@@ -266,7 +268,7 @@ pub(crate) fn in_range(value: u64, least: u64, most: u64, words: &str) -> Result
 /// Checks the pair of heartbeat and election timeout, which etcd judges at every start (`Validate` in its embed package).
 pub(crate) fn check_times(heartbeat_millis: u32, election_millis: u32) -> Result<(), String> {
     if election_millis < heartbeat_millis.saturating_mul(5) {
-        return Err("etcd refuses less than 5 times the heartbeat; 10 times is advised".into());
+        return Err("etcd requires an election timeout of at least 5 times the heartbeat interval; 10 times is recommended".into());
     }
     Ok(())
 }

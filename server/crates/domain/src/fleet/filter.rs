@@ -9,13 +9,13 @@ const QUERY_MAX: usize = 200;
 /// The most characters of a saved filter's name.
 const NAME_MAX: usize = 60;
 
-/// A filter that a user keeps.
+/// A user's saved filter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SavedFilter {
-    /// Its name, unique to its user whatever its case.
+    /// Name, unique per user (case-insensitive).
     pub name: String,
-    /// The words.
+    /// Filter expression.
     pub query: String,
 }
 
@@ -35,10 +35,10 @@ impl SavedFilter {
         let mut wrong = Vec::new();
         let mut say = |field: &str, message: String| wrong.push(FieldError { field: field.into(), message });
         if !line(&name, NAME_MAX) {
-            say("name", format!("A name has 1 to {NAME_MAX} characters"));
+            say("name", format!("The name must have 1 to {NAME_MAX} characters"));
         }
         if !line(&query, QUERY_MAX) {
-            say("query", format!("A filter has 1 to {QUERY_MAX} characters"));
+            say("query", format!("The filter must have 1 to {QUERY_MAX} characters"));
         }
         if wrong.is_empty() { Ok(Self { name, query }) } else { Err(wrong) }
     }
