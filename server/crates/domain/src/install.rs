@@ -101,6 +101,9 @@ pub struct InstallParams {
     /// `snapshot-count`; the version's default if left out.
     #[serde(default)]
     pub snapshot_count: Option<u32>,
+    /// Create a schedule that takes a snapshot every day at 02:00 UTC.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub daily_backup: bool,
 }
 
 fn default_version() -> Version {
@@ -148,6 +151,7 @@ impl InstallParams {
             heartbeat_millis: default_heartbeat(),
             election_millis: default_election(),
             snapshot_count: None,
+            daily_backup: false,
         }
     }
 

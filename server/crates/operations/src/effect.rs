@@ -315,6 +315,9 @@ pub struct NewCluster {
     /// What it wants from its clients, sealed.
     #[serde(default)]
     pub access: Option<SecretId>,
+    /// Also create a daily snapshot schedule. Omitted when false, so that the digests of other plans do not change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub daily_backup: bool,
 }
 
 /// Something that can be observed without changing anything.

@@ -111,6 +111,9 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::CloseHostTask(part) => {
             EffectView::Record { what: format!("nothing of {} is left to be done on {}", part.member, part.host_name) }
         }
+        Effect::RegisterCluster(new) if new.daily_backup => EffectView::Record {
+            what: format!("add {} to the console and schedule a daily snapshot at 02:00 UTC", new.name),
+        },
         Effect::RegisterCluster(new) => {
             EffectView::Record { what: format!("the console takes {} under management and watches it", new.name) }
         }

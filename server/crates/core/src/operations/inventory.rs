@@ -85,8 +85,15 @@ impl Inventory for ConsoleInventory {
 
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
         let record = record(id, new, self.now());
+        let daily =
+            if new.daily_backup { Some(self.0.backups.daily_schedule(&record).await.map_err(words)?) } else { None };
         let mut tx = self.0.store.begin().await.map_err(words)?;
-        tx.insert_cluster(&record).await.map_err(words)?;
+        let inserted = tx.insert_cluster(&record).await.map_err(words)?;
+        // A retried step finds the cluster already registered and must not add a second schedule.
+        if let Some((schedule, audit)) = daily.filter(|_| inserted) {
+            tx.insert_schedule(&schedule).await.map_err(words)?;
+            audit.write(&mut tx, record.created_at).await.map_err(words)?;
+        }
         tx.commit().await.map_err(words)?;
         self.0.clusters.watch_cluster(record).map_err(words)
     }
@@ -415,5 +422,50 @@ impl Operations {
             let working = summary.state.unfinished().then(|| summary.id.clone());
             live.set_operation(cluster, working);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::a_console;
+    use quorate_domain::{cluster::Reach, install::InstallParams};
+    use quorate_operations::effect::MemberTarget;
+
+    #[tokio::test]
+    async fn registration_creates_one_daily_schedule_only_when_requested() {
+        let (_dir, console) = a_console().await;
+        console.bring_up().await.expect("starts");
+        let inventory = ConsoleInventory::new(console.operations.clone());
+        let defaults = InstallParams::new("demo", Vec::new());
+        assert!(serde_json::to_value(&defaults).expect("JSON").get("daily_backup").is_none());
+        // Reached over SSH but without a host, so the poller never connects.
+        let (client_url, peer_url) = ("http://m1.invalid:2379".into(), "http://m1.invalid:2380".into());
+        let member = MemberTarget { name: "m1".into(), host: None, client_url, peer_url, loopback: false };
+        for (number, daily_backup) in [(1, false), (2, true)] {
+            let id = ClusterId::from_random([number; 10]);
+            let new = NewCluster {
+                name: format!("demo{number}"),
+                scheme: defaults.scheme,
+                reach: Reach::Ssh,
+                version: defaults.version,
+                token: format!("token{number}"),
+                quota: defaults.quota,
+                members: vec![member.clone().record("/var/lib/etcd")],
+                adopted: false,
+                access: None,
+                daily_backup,
+            };
+            // The serialized effect is part of the plan digest.
+            assert_eq!(serde_json::to_value(&new).expect("JSON").get("daily_backup").is_some(), daily_backup);
+            inventory.register_cluster(&id, &new).await.expect("registered");
+            inventory.register_cluster(&id, &new).await.expect("retried");
+            let schedules = console.store.schedules_of(&id).await.expect("schedules");
+            assert_eq!(schedules.len(), usize::from(daily_backup));
+            assert!(schedules.iter().all(|schedule| schedule.given.cron == "0 2 * * *" && schedule.next_at.is_some()));
+            inventory.forget_cluster(&id).await.expect("rolled back");
+            assert!(console.store.schedules_of(&id).await.expect("schedules").is_empty());
+        }
+        console.stop().await;
     }
 }

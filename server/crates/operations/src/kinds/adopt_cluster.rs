@@ -83,6 +83,7 @@ fn new_cluster(params: &AdoptParams, found: &Found, scheme: Scheme, version: Ver
         members: found.members.iter().map(record).collect(),
         adopted: true,
         access: params.access.clone(),
+        daily_backup: false,
     }
 }
 

@@ -176,6 +176,7 @@ fn again(record: &ClusterRecord) -> NewCluster {
         members: record.members.clone(),
         adopted: record.adopted,
         access: record.access.clone(),
+        daily_backup: false,
     }
 }
 

@@ -114,7 +114,7 @@ impl Inventory for Known {
     }
     fn key_changed(&self, _host: &HostId) {}
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
-        let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access } = new.clone();
+        let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
         let (id, created_at) = (id.clone(), self.now());
         let record =
             ClusterRecord { id, name, scheme, reach, version, token, quota, members, created_at, adopted, access };

@@ -14,7 +14,8 @@ use crate::{
 };
 use quorate_domain::{
     Problem, ScheduleId, SnapshotId, Timestamp,
-    snapshots::{Kept, NewSchedule, NextRun, Origin, Schedule, Snapshot, SnapshotState},
+    cluster::ClusterRecord,
+    snapshots::{Kept, NewSchedule, NextRun, Origin, Retention, Schedule, Snapshot, SnapshotState},
 };
 use std::time::Duration;
 
@@ -129,6 +130,32 @@ impl Backups {
         draft.detail(&words(&old.given)).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
+    }
+
+    /// The daily schedule that an install can request, with its audit entry. The caller stores both with the cluster.
+    pub(crate) async fn daily_schedule(&self, cluster: &ClusterRecord) -> Result<(Schedule, AuditDraft), CoreError> {
+        let given = NewSchedule {
+            vault: self.sound_vault().await?.vault.id,
+            cron: "0 2 * * *".into(),
+            time_zone: "UTC".into(),
+            jitter_seconds: 0,
+            retention: Retention { hourly: 0, ..Retention::default() },
+            drill_cron: String::new(),
+            drill_host: None,
+            enabled: true,
+        };
+        let draft = AuditDraft::by_console("schedule.create", &cluster.name).detail(&words(&given));
+        let schedule = Schedule {
+            id: ScheduleId::from_random(self.random()),
+            cluster: cluster.id.clone(),
+            next_at: next_run(&given, cluster.created_at),
+            next_drill_at: None,
+            given,
+            at: cluster.created_at,
+            last_at: None,
+            drills_off: false,
+        };
+        Ok((schedule, draft))
     }
 
     async fn schedule_of(&self, permit: &Permit<act::ManageSnapshots>, id: &ScheduleId) -> Result<Schedule, CoreError> {

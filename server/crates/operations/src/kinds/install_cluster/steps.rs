@@ -136,6 +136,7 @@ fn register(params: &InstallParams, target: &ClusterTarget) -> Action {
         members: target.members.iter().map(|m| m.clone().record(&params.data_dir)).collect(),
         adopted: false,
         access: None,
+        daily_backup: params.daily_backup,
     })
     .into()
 }
