@@ -243,7 +243,8 @@ mod request {
     /// # Errors
     /// `Internal` when the server did not provide it.
     pub(crate) fn request() -> Result<RequestContext, AppError> {
-        use_context().ok_or_else(|| Problem::new(ProblemKind::Internal, "Internal error: missing request context").into())
+        use_context()
+            .ok_or_else(|| Problem::new(ProblemKind::Internal, "Internal error: missing request context").into())
     }
 
     /// The service layer and who asks it.
@@ -253,7 +254,10 @@ mod request {
     pub(crate) fn caller() -> Result<(Console, Actor), AppError> {
         let context = request()?;
         let actor = context.actor.ok_or_else(|| {
-            AppError::from(Problem::new(ProblemKind::Unauthenticated, "You are not logged in, or your session has ended"))
+            AppError::from(Problem::new(
+                ProblemKind::Unauthenticated,
+                "You are not logged in, or your session has ended",
+            ))
         })?;
         Ok((context.console, actor))
     }

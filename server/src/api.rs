@@ -222,17 +222,17 @@ fn complete(operation: &mut Operation) {
                 "201" => "Created.",
                 "202" => "Accepted.",
                 "204" => "Success. The response has no body.",
-                "409" => "Conflict: the resource is busy, or the plan has changed. A changed plan is returned in `plan`.",
+                "409" => {
+                    "Conflict: the resource is busy, or the plan has changed. A changed plan is returned in `plan`."
+                }
                 _ => "Success.",
             };
             words.clone_into(&mut response.description);
         }
     }
     let content = ContentBuilder::new().schema(Some(Ref::from_schema_name("ProblemBody"))).build();
-    let response = ResponseBuilder::new()
-        .description("Error details.")
-        .content("application/problem+json", content)
-        .build();
+    let response =
+        ResponseBuilder::new().description("Error details.").content("application/problem+json", content).build();
     operation.responses.responses.insert("default".to_owned(), RefOr::T(response));
 }
 

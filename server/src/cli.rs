@@ -26,8 +26,10 @@ use tracing_subscriber::EnvFilter;
 /// master key that encrypts its secrets. Keep a copy of the master key (`master.key`) on another machine.
 #[derive(Parser)]
 #[command(name = "quorate", version, max_term_width = 100)]
-#[command(after_help = "Options can also be set in the environment (QUORATE_LISTEN=…) or in the --config file (listen = \
- \"127.0.0.1:3000\"). The command line overrides the environment, which overrides the file.")]
+#[command(
+    after_help = "Options can also be set in the environment (QUORATE_LISTEN=…) or in the --config file (listen = \
+ \"127.0.0.1:3000\"). The command line overrides the environment, which overrides the file."
+)]
 struct Cli {
     #[command(flatten)]
     common: Common,

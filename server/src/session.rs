@@ -116,7 +116,8 @@ fn cookie_name(url: &PublicUrl) -> String {
 /// Finds the actor behind the cookie and notes that the session is in use.
 pub async fn load(State(state): State<AppState>, mut request: Request, next: Next) -> Response {
     let Some(session) = request.extensions().get::<Session>().cloned() else {
-        return ApiProblem(Problem::new(ProblemKind::Internal, "Sessions are not configured for this route")).into_response();
+        return ApiProblem(Problem::new(ProblemKind::Internal, "Sessions are not configured for this route"))
+            .into_response();
     };
     let source = source_in(request.extensions());
     let counts = request.uri().path() != "/events";
@@ -184,9 +185,7 @@ fn broken(error: tower_sessions::session::Error) -> CoreError {
     let Some(reason) = store::out_of_reach(&error) else {
         return CoreError::caused("cannot save the session", error);
     };
-    Problem::new(ProblemKind::Unavailable, "Session storage is temporarily unavailable")
-        .with_detail(reason)
-        .into()
+    Problem::new(ProblemKind::Unavailable, "Session storage is temporarily unavailable").with_detail(reason).into()
 }
 
 /// What server functions may do to the session of their request.

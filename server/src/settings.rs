@@ -166,9 +166,7 @@ pub enum SettingsError {
     #[error("--public-url must start with https:// when TLS is enabled, but is {0}")]
     PlainUrl(PublicUrl),
     /// Nobody would know by which name people come.
-    #[error(
-        "--listen {0} is a wildcard address; set the console's URL with --public-url https://NAME[:PORT]"
-    )]
+    #[error("--listen {0} is a wildcard address; set the console's URL with --public-url https://NAME[:PORT]")]
     NoName(SocketAddr),
     /// Batches that nobody could trust.
     #[error("--audit-webhook requires a signing secret; set --audit-webhook-secret FILE")]

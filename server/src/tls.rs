@@ -186,7 +186,10 @@ impl Certificates {
                     }
                     Err(error) => {
                         let why = chain(&error);
-                        tracing::error!(error = why, "cannot load the new certificate; still serving the previous certificate");
+                        tracing::error!(
+                            error = why,
+                            "cannot load the new certificate; still serving the previous certificate"
+                        );
                         why
                     }
                 };
@@ -211,10 +214,7 @@ impl Certificates {
         metrics::gauge!("quorate_tls_not_after_seconds").set(facts.not_after.0 as f64 / 1000.0);
         let until = facts.not_after.to_utc_text();
         if facts.not_after <= console.now() {
-            tracing::error!(
-                until,
-                "the TLS certificate has EXPIRED and is still being served; replace it"
-            );
+            tracing::error!(until, "the TLS certificate has EXPIRED and is still being served; replace it");
         } else if facts.not_after <= console.now().plus_millis(REMIND_DAYS * 86_400_000) {
             tracing::warn!(until, "the TLS certificate expires soon; replace it");
         }

@@ -15,8 +15,10 @@ pub(crate) fn copy_text(text: String, toasts: Toasts, what: &'static str) {
         toasts.say(if done {
             format!("{what} copied")
         } else {
-            format!("{what} could not be copied: the browser denied clipboard access. Select the text and copy it \
-             manually.")
+            format!(
+                "{what} could not be copied: the browser denied clipboard access. Select the text and copy it \
+             manually."
+            )
         });
     });
 }

@@ -26,7 +26,10 @@ fn title(task: &HostTask) -> String {
             task.host_name
         );
     }
-    format!("Cleanup pending: when {} is reachable, the console will stop and disable etcd and move its data aside", task.host_name)
+    format!(
+        "Cleanup pending: when {} is reachable, the console will stop and disable etcd and move its data aside",
+        task.host_name
+    )
 }
 
 /// The notes, one a task; `again` reads them anew.
@@ -106,6 +109,9 @@ mod tests {
         let mut fence = sample::host_task();
         fence.rescued = true;
         assert!(super::title(&fence).starts_with("Not fenced: until the console can reach lab3, the old etcd"));
-        assert_eq!(title, "Cleanup pending: when lab3 is reachable, the console will stop and disable etcd and move its data aside");
+        assert_eq!(
+            title,
+            "Cleanup pending: when lab3 is reachable, the console will stop and disable etcd and move its data aside"
+        );
     }
 }

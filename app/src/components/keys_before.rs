@@ -17,7 +17,10 @@ pub(crate) fn keys_before(keys: &[SshKey]) -> AnyView {
     }
     let hosts: Vec<&str> = before.iter().flat_map(|key| &key.hosts).map(String::as_str).collect();
     let (title, text) = match hosts.as_slice() {
-        [] => ("No host uses the console's previous SSH key".to_owned(), "Finish the rotation to delete the previous key."),
+        [] => (
+            "No host uses the console's previous SSH key".to_owned(),
+            "Finish the rotation to delete the previous key.",
+        ),
         [one] => (format!("{one} still uses the console's previous SSH key"), LEFT),
         many => (format!("{} still use the console's previous SSH key", many.join(", ")), LEFT),
     };

@@ -62,7 +62,8 @@ fn said(taken: &LinesTaken) -> String {
     let mut parts = Vec::new();
     parts.extend((!taken.trusted.is_empty()).then(|| format!("{} trusted", hosts(&taken.trusted))));
     parts.extend(
-        (!taken.refused.is_empty()).then(|| format!("{} rejected: {}", hosts(&taken.refused), taken.refused.join(", "))),
+        (!taken.refused.is_empty())
+            .then(|| format!("{} rejected: {}", hosts(&taken.refused), taken.refused.join(", "))),
     );
     parts.extend((!taken.waiting.is_empty()).then(|| format!("{} pending verification", hosts(&taken.waiting))));
     parts.extend((!taken.host_cas.is_empty()).then(|| format!("host CA {} trusted", taken.host_cas.join(", "))));

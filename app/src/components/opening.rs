@@ -130,8 +130,7 @@ pub(crate) async fn until_open(
 }
 
 fn failed(told: &OpenedSnapshot) -> Problem {
-    Problem::new(ProblemKind::Conflict, format!("Cannot open snapshot {}", told.name))
-        .with_detail(told.problem.clone())
+    Problem::new(ProblemKind::Conflict, format!("Cannot open snapshot {}", told.name)).with_detail(told.problem.clone())
 }
 
 fn phase_words(told: &Option<OpenedSnapshot>) -> String {

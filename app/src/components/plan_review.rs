@@ -235,8 +235,13 @@ mod tests {
     use serde_json::json;
 
     fn plan(kind: OperationKind, verdict: Verdict) -> PlanView {
-        let check =
-            Check { name: "quorum".into(), subject: String::new(), verdict, answer: String::new(), advice: String::new() };
+        let check = Check {
+            name: "quorum".into(),
+            subject: String::new(),
+            verdict,
+            answer: String::new(),
+            advice: String::new(),
+        };
         PlanView { kind: kind.name().into(), params: json!({ "member": "2" }), checks: vec![check], ..sample::plan() }
     }
 

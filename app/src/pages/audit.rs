@@ -189,7 +189,11 @@ fn rows(page: &AuditPage, asked: &Asked) -> AnyView {
         .boxed();
     }
     if asked.is_open() && asked.before.is_none() {
-        return empty_state("No audit events yet", "Logins, changes and denied requests are recorded here permanently.", ().into_any());
+        return empty_state(
+            "No audit events yet",
+            "Logins, changes and denied requests are recorded here permanently.",
+            ().into_any(),
+        );
     }
     let all = link_button(Look::Plain, routes::AUDIT, "Show all");
     empty_state("No matching events", "Change the filter, or show all events.", all)

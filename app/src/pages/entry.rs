@@ -65,7 +65,8 @@ fn other_way(offer: rpc::access::LoginOffer, next: Memo<String>) -> AnyView {
         offer.refused.filter(|_| asked).map(|problem| view! { <div role="alert">{problem_view(&problem)}</div> });
     let button = offer.button.map(|words| {
         let to = move || format!("{}?next={}", routes::PROVIDER, routes::escape(&next.get()));
-        let or = if offer.admins_only { "Or log in with a password (admins only):" } else { "Or log in with a password:" };
+        let or =
+            if offer.admins_only { "Or log in with a password (admins only):" } else { "Or log in with a password:" };
         view! {
             <a class=Look::Primary.class() href=to rel="external">{words}</a>
             <p class="muted">{or}</p>
@@ -84,14 +85,14 @@ fn other_way(offer: rpc::access::LoginOffer, next: Memo<String>) -> AnyView {
 pub(crate) fn Again() -> AnyView {
     let offer = Data::new(rpc::access::other_ways);
     let asked = use_query_map().with_untracked(|query| query.get_str("refused").is_some());
-    let content = move |offer: rpc::access::LoginOffer| {
-        match offer.refused.filter(|_| asked) {
+    let content = move |offer: rpc::access::LoginOffer| match offer.refused.filter(|_| asked) {
         Some(problem) => {
             let begin = view! { <p><a href=routes::PROVIDER_AGAIN rel="external">"Retry"</a></p> };
             view! { {problem_view(&problem)} {begin.boxed()} }.into_any()
         }
-        None => view! { <p role="status">"You can close this tab. The original tab continues automatically."</p> }.boxed(),
-    }
+        None => {
+            view! { <p role="status">"You can close this tab. The original tab continues automatically."</p> }.boxed()
+        }
     };
     plain_card("Reauthentication", load(offer, content))
 }

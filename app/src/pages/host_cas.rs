@@ -125,7 +125,14 @@ mod tests {
     fn what_becomes_of_hosts_is_said_before() {
         let said = |names: &[&str]| warning(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         assert!(said(&[]).starts_with("No host"));
-        assert!(said(&["a"]).starts_with("1 host is trusted through this CA: a. The console sends nothing to this host until"));
-        assert!(said(&["a", "b"]).starts_with("2 hosts are trusted through this CA: a, b. The console sends nothing to these hosts until"));
+        assert!(
+            said(&["a"])
+                .starts_with("1 host is trusted through this CA: a. The console sends nothing to this host until")
+        );
+        assert!(
+            said(&["a", "b"]).starts_with(
+                "2 hosts are trusted through this CA: a, b. The console sends nothing to these hosts until"
+            )
+        );
     }
 }

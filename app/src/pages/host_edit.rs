@@ -44,9 +44,7 @@ pub(crate) fn elevation_of(word: &str) -> Option<Elevation> {
 /// Ways to a host, as (value, words): directly, or through one of `hosts`.
 pub(crate) fn way_options(hosts: Vec<(HostId, String)>) -> Vec<(String, String)> {
     let direct = (String::new(), "Direct".to_owned());
-    std::iter::once(direct)
-        .chain(hosts.into_iter().map(|(id, name)| (id.to_string(), format!("Via {name}"))))
-        .collect()
+    std::iter::once(direct).chain(hosts.into_iter().map(|(id, name)| (id.to_string(), format!("Via {name}")))).collect()
 }
 
 /// What a login is entered with, as (value, words): the console's own key, or one of `keys`.

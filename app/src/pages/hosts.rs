@@ -102,7 +102,10 @@ fn trust_cards(all: RwSignal<Vec<HostSummary>>, waiting: Memo<Vec<HostSummary>>)
     let cards = move || waiting.with(|hosts| hosts.iter().take(CARDS_MAX).cloned().collect::<Vec<_>>());
     let more = memo(move || match waiting.with(Vec::len).saturating_sub(CARDS_MAX) {
         0 => None,
-        n => Some(format!("Verification is pending for another {}, shown after you verify these.", format::plural(n, "host"))),
+        n => Some(format!(
+            "Verification is pending for another {}, shown after you verify these.",
+            format::plural(n, "host")
+        )),
     });
     let some_wait = memo(move || waiting.with(|hosts| !hosts.is_empty()));
     let card = move |host: &HostSummary| {

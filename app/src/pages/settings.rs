@@ -139,7 +139,11 @@ fn served(serving: Serving) -> AnyView {
 fn certificate_facts(certificate: ServedCertificate) -> AnyView {
     let (clock, until) = (Clock::get(), certificate.not_after);
     let ended = memo(move || until <= clock.now());
-    let of = if certificate.self_signed { "The console serves TLS with a self-signed certificate" } else { "The console serves TLS with a certificate" };
+    let of = if certificate.self_signed {
+        "The console serves TLS with a self-signed certificate"
+    } else {
+        "The console serves TLS with a certificate"
+    };
     let names = certificate.names.join(", ");
     let end = move || {
         if ended.get() {

@@ -96,7 +96,8 @@ fn votes(voters: usize, new: usize, learners: bool) -> String {
         (n, false) => {
             let all = voters + n;
             let lose = Tolerance::of(all, all).can_lose();
-            let even = if all.is_multiple_of(2) { " An even number of voters does not improve fault tolerance." } else { "" };
+            let even =
+                if all.is_multiple_of(2) { " An even number of voters does not improve fault tolerance." } else { "" };
             format!("{all} voters after this change: {} needed for a quorum, can lose {lose}.{even}", quorum(all))
         }
     }

@@ -66,10 +66,7 @@ fn proposed(from: &ClusterId, targets: &[(ClusterId, String)], asked: &str) -> S
 fn mode_options() -> Vec<(String, String)> {
     vec![
         option(ImportMode::Skip.as_str(), "Skip: keep the existing value"),
-        option(
-            ImportMode::Overwrite.as_str(),
-            "Overwrite: replace the value and save the old one for recovery",
-        ),
+        option(ImportMode::Overwrite.as_str(), "Overwrite: replace the value and save the old one for recovery"),
     ]
 }
 

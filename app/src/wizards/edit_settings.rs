@@ -51,7 +51,8 @@ fn number<N: FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>) -> 
     }
     let number = text.parse().ok();
     if number.is_none() {
-        errors.push(FieldError { field: field.into(), message: "Enter a whole number, or leave the field empty".into() });
+        errors
+            .push(FieldError { field: field.into(), message: "Enter a whole number, or leave the field empty".into() });
     }
     number
 }

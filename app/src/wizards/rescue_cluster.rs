@@ -250,8 +250,7 @@ impl Rescue {
     /// Whether it needs a rescue at all; also beside the plan, for as long as nothing was begun.
     fn majority(self) -> AnyView {
         let comes_back = self.of(|found| found.comes_back.clone());
-        let note = move || {
-            match comes_back.get() {
+        let note = move || match comes_back.get() {
             Some(words) => {
                 let page = self.cluster.with_value(routes::cluster);
                 view! {
@@ -280,7 +279,6 @@ impl Rescue {
                 </div>
             }
             .boxed(),
-        }
         };
         view! { <div class="wizard-note" role="status">{move || note()}</div> }.boxed()
     }

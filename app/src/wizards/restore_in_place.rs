@@ -169,7 +169,9 @@ mod tests {
         assert!(words.contains("is from demo") && words.contains("all data in prod"), "{words}");
         let unknown = Snapshot { cluster: None, cluster_name: String::new(), ..snapshot };
         assert!(
-            stranger(&unknown, &ClusterId::from_random([1; 10]), "demo").expect("unknown").contains("an unknown cluster")
+            stranger(&unknown, &ClusterId::from_random([1; 10]), "demo")
+                .expect("unknown")
+                .contains("an unknown cluster")
         );
     }
 }

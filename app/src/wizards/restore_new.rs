@@ -105,8 +105,10 @@ fn first(snapshot: &Snapshot, bump: BumpFields, form: install_cluster::Form) -> 
     let version = snapshot.version.map(|version| format!(" · etcd {version}"));
     let twin = (!snapshot.cluster_name.is_empty()).then(|| {
         let name = &snapshot.cluster_name;
-        format!("{name} is not affected. The new cluster is independent: no data is replicated between the two, and \
-         clients use it only after you reconfigure them.")
+        format!(
+            "{name} is not affected. The new cluster is independent: no data is replicated between the two, and \
+         clients use it only after you reconfigure them."
+        )
     });
     view! {
         <section class="panel" aria-label="Snapshot">

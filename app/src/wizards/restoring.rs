@@ -197,7 +197,9 @@ pub(super) fn loss(snapshot: &Snapshot, live: Option<u64>) -> String {
         (Some(taken), Some(live)) if live > taken.0 => {
             format!("Everything written {after} is lost: {}.", format::counted(live - taken.0, "revision"))
         }
-        (Some(taken), Some(live)) if live == taken.0 => "Nothing was written after this snapshot. No revisions are lost.".to_owned(),
+        (Some(taken), Some(live)) if live == taken.0 => {
+            "Nothing was written after this snapshot. No revisions are lost.".to_owned()
+        }
         _ => format!("Everything written {after} is lost. The number of lost revisions is unknown."),
     }
 }
@@ -206,7 +208,11 @@ pub(super) fn loss(snapshot: &Snapshot, live: Option<u64>) -> String {
 pub(super) fn no_snapshot(cluster: Option<&quorate_domain::ClusterId>) -> AnyView {
     let path = cluster.map_or_else(|| routes::BACKUPS.to_owned(), routes::cluster_backups);
     let action = link_button(Look::Primary, path, "View backups");
-    empty_state("No snapshot to restore", "There is no good snapshot of this cluster. Take or upload a snapshot first.", action)
+    empty_state(
+        "No snapshot to restore",
+        "There is no good snapshot of this cluster. Take or upload a snapshot first.",
+        action,
+    )
 }
 
 #[cfg(test)]

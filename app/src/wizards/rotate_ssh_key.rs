@@ -10,8 +10,7 @@ use quorate_domain::{operation::OperationKind, ssh_key::RotateSshKeyParams};
 #[component]
 pub(crate) fn RotateSshKey() -> AnyView {
     let finish = !asked("finish").is_empty();
-    let (heading, label) =
-        if finish { ("Finish SSH key rotation", "Finish") } else { ("Rotate SSH key", "Rotate") };
+    let (heading, label) = if finish { ("Finish SSH key rotation", "Finish") } else { ("Rotate SSH key", "Rotate") };
     let (task, plan) = (Task::new(), RwSignal::new(None));
     Effect::new(move |_| ask(task, request(OperationKind::RotateSshKey, &RotateSshKeyParams { finish }), plan));
     let navigator = Navigator::get();

@@ -80,7 +80,8 @@ pub async fn start_operation(
     Body(request): Body<StartRequest>,
 ) -> Result<Response, ApiProblem> {
     let Some(key) = headers.get("idempotency-key") else { return Ok(start(&state, &caller, request).await?.1) };
-    let unreadable = || Problem::new(ProblemKind::Invalid, "Idempotency-Key must contain only printable ASCII characters");
+    let unreadable =
+        || Problem::new(ProblemKind::Invalid, "Idempotency-Key must contain only printable ASCII characters");
     let key = key.to_str().map_err(|_| unreadable())?;
     let text = serde_json::to_vec(&request).map_err(|_| unreadable())?;
     let print = Sha256::digest(&text).iter().map(|byte| format!("{byte:02x}")).collect::<String>();

@@ -88,7 +88,10 @@ pub async fn list_snapshots(
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
     let SnapshotQuery { cluster, vault, state: wanted, after, limit } = query;
     let after = after.map(|text| text.parse::<SnapshotCursor>()).transpose().map_err(|_| {
-        Problem::field("after", "Use the `at` and `id` of the last snapshot on the previous page, such as 1795000000000_sn-…")
+        Problem::field(
+            "after",
+            "Use the `at` and `id` of the last snapshot on the previous page, such as 1795000000000_sn-…",
+        )
     })?;
     let filter = SnapshotFilter { cluster, vault, state: wanted, after, ..SnapshotFilter::default() };
     Ok(Json(state.console.backups.snapshots(&permit, &filter, limit.unwrap_or(LIMIT)).await?))

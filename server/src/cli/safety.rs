@@ -58,10 +58,15 @@ impl Backup {
         let database = settings.data_dir.join(DATABASE_FILE);
         // Opening would make one, and a copy of that would look like a backup.
         if !database.exists() {
-            return Err(refused(format!("database {} not found; specify the console's --data-dir", database.display())));
+            return Err(refused(format!(
+                "database {} not found; specify the console's --data-dir",
+                database.display()
+            )));
         }
         if self.to.as_deref() == Some(Path::new(STANDARD)) && io::stdout().is_terminal() {
-            return Err(refused("cannot write a binary backup to a terminal; redirect standard output or use --to FILE"));
+            return Err(refused(
+                "cannot write a binary backup to a terminal; redirect standard output or use --to FILE",
+            ));
         }
         let store = serve::open_as_it_is(settings).await?;
         let console = serve::console(store, settings, Arc::new(SystemClock));
@@ -88,8 +93,10 @@ impl Backup {
 fn say_written(copy: &DatabaseCopy, target: &Path) {
     let (bytes, sha256, schema) = (copy.bytes, &copy.sha256, copy.schema);
     eprintln!("Backup written to {}: {bytes} bytes, SHA-256 {sha256}, schema {schema}.", name_of(target));
-    eprintln!("The backup does not include master.key, which is needed to decrypt its secrets. Keep both, in separate \
-     places.");
+    eprintln!(
+        "The backup does not include master.key, which is needed to decrypt its secrets. Keep both, in separate \
+     places."
+    );
 }
 
 fn say_kept(backup: &ConsoleBackup, vault: &str) -> Result<(), StartError> {
@@ -99,8 +106,10 @@ fn say_kept(backup: &ConsoleBackup, vault: &str) -> Result<(), StartError> {
     let ConsoleBackup { name, bytes, sha256, .. } = backup;
     eprintln!("Backup written to {name} in backup storage {vault}: {bytes} bytes, SHA-256 {sha256}.");
     if backup.encrypted {
-        eprintln!("The backup is encrypted. Restoring it requires the storage's age identity, so keep a copy of the \
-         identity elsewhere.");
+        eprintln!(
+            "The backup is encrypted. Restoring it requires the storage's age identity, so keep a copy of the \
+         identity elsewhere."
+        );
     }
     Ok(())
 }
@@ -155,9 +164,7 @@ impl Restore {
             None => MasterKey::load(&data_dir, elsewhere.as_deref()),
         };
         if self.key.is_none() && elsewhere.is_none() && !data_dir.join(KEY_FILE).exists() {
-            return Err(refused(
-                "the backup's secrets are encrypted; pass your copy of master.key with --key FILE",
-            ));
+            return Err(refused("the backup's secrets are encrypted; pass your copy of master.key with --key FILE"));
         }
         // Before anything is read that may be long.
         let opens = key()?;
@@ -201,18 +208,19 @@ fn say_what_next(after: &AfterRestore, data_dir: &Path) {
     let by = if after.release.is_empty() { String::new() } else { format!(" by release {}", after.release) };
     println!("The backup was taken at {of}{by}. Later changes are not included:");
     for (id, title) in &after.operations {
-        println!("- Operation {id} ({title}) was running and is now paused. Check its actual state, then retry it, roll \
-         it back or finish it manually.");
+        println!(
+            "- Operation {id} ({title}) was running and is now paused. Check its actual state, then retry it, roll \
+         it back or finish it manually."
+        );
     }
     if after.host_tasks > 0 {
         println!("- Run or discard {} pending on hosts.", counted(after.host_tasks as u64, "task"));
     }
-    println!("- Passwords, roles and API tokens are as of the backup. Revoke again any access that you revoked after it.");
-    println!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
     println!(
-        "Make sure that the old console is stopped, then run: quorate serve --data-dir {}",
-        data_dir.display()
+        "- Passwords, roles and API tokens are as of the backup. Revoke again any access that you revoked after it."
     );
+    println!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
+    println!("Make sure that the old console is stopped, then run: quorate serve --data-dir {}", data_dir.display());
 }
 
 fn refused(why: impl Into<String>) -> StartError {

@@ -19,9 +19,10 @@ pub async fn check(request: Request, next: Next) -> Response {
         next.run(request).await
     } else {
         tracing::warn!(path, "rejected a cross-site request");
-        let problem = Problem::new(ProblemKind::Forbidden, "Cross-site request rejected")
-            .with_detail("If the request came from this site, configure the proxy to forward the Host, Origin and \
-             Sec-Fetch-Site headers.");
+        let problem = Problem::new(ProblemKind::Forbidden, "Cross-site request rejected").with_detail(
+            "If the request came from this site, configure the proxy to forward the Host, Origin and \
+             Sec-Fetch-Site headers.",
+        );
         ApiProblem(problem).into_response()
     }
 }

@@ -81,8 +81,11 @@ pub async fn check(State(site): State<Site>, mut request: Request, next: Next) -
         return ApiProblem(problem).into_response();
     }
     if !site.open && !peer.is_loopback() && !site.trusts(peer) {
-        let problem = Problem::new(ProblemKind::Forbidden, "This console accepts connections only from a trusted proxy or from localhost")
-            .with_detail(format!("Use {}. To trust a proxy, set --trusted-proxy.", site.public_url));
+        let problem = Problem::new(
+            ProblemKind::Forbidden,
+            "This console accepts connections only from a trusted proxy or from localhost",
+        )
+        .with_detail(format!("Use {}. To trust a proxy, set --trusted-proxy.", site.public_url));
         return ApiProblem(problem).into_response();
     }
     // HTTP/2 names the host elsewhere; who compares it with an origin looks here.

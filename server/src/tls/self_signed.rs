@@ -38,8 +38,8 @@ pub(super) fn keep(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<P
         key = text.find(KEY).and_then(|at| KeyPair::from_pem(&text[at..]).ok());
     }
     let text = make(url, key, now);
-    let text =
-        text.map_err(|error| TlsError::Content { path: path.clone(), what: format!("could not be generated: {error}") })?;
+    let text = text
+        .map_err(|error| TlsError::Content { path: path.clone(), what: format!("could not be generated: {error}") })?;
     let draft = path.with_extension("part");
     let write = || {
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;

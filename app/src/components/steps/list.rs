@@ -29,8 +29,8 @@ fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&RunSign
     let far = run.and_then(|run| Some(how_far(*run.output.get(index)?, run.clone(), index)));
     let output = run.and_then(|run| Some(output_box(*run.output.get(index)?, run.clone(), index)));
     let undo = if run.is_none() { effects_fold("Rollback", &step.undo) } else { ().into_any() };
-    let no_return =
-        no_return.then(|| view! { <p class="no-return">"Point of no return: rollback is not available from here on"</p> });
+    let no_return = no_return
+        .then(|| view! { <p class="no-return">"Point of no return: rollback is not available from here on"</p> });
     let waits = step.waits.as_ref().map(|question| {
         let words = format!("The operation waits here until a user selects “{}”", question.label);
         view! { <li class="steps-mark"><p class="steps-wait">{words}</p></li> }.boxed()

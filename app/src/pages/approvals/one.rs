@@ -167,18 +167,25 @@ fn freshness(held: Held) -> AnyView {
     let note = move || {
         let open = held.request.with(|request| request.state == ApprovalState::Open);
         match held.fresh.get() {
-            Fresh::Asking if open => Some(view! { <p class="muted">"Checking whether the plan has changed…"</p> }.boxed()),
-            Fresh::Same if open => Some(view! { <p class="muted">"The plan has not changed since the request was submitted."</p> }.boxed()),
-            Fresh::Moved if open => Some(view! {
-                <div class="note tone-risk">
-                    {Icon::Risk.view()}
-                    <div>
-                        <p class="note-title">"The plan has changed since the request was submitted"</p>
-                        <p>"This request cannot be approved. The requester must review the new plan and submit a \
-                         new request."</p>
+            Fresh::Asking if open => {
+                Some(view! { <p class="muted">"Checking whether the plan has changed…"</p> }.boxed())
+            }
+            Fresh::Same if open => {
+                Some(view! { <p class="muted">"The plan has not changed since the request was submitted."</p> }.boxed())
+            }
+            Fresh::Moved if open => Some(
+                view! {
+                    <div class="note tone-risk">
+                        {Icon::Risk.view()}
+                        <div>
+                            <p class="note-title">"The plan has changed since the request was submitted"</p>
+                            <p>"This request cannot be approved. The requester must review the new plan and submit a \
+                             new request."</p>
+                        </div>
                     </div>
-                </div>
-            }.boxed()),
+                }
+                .boxed(),
+            ),
             _ => None,
         }
     };

@@ -86,7 +86,8 @@ fn offers(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<Offer> {
         offer("Restore to new cluster…", words, opens(to), Action::RunDangerous);
     }
     if snapshot.state == SnapshotState::Failed {
-        let words = or_sealed("Read the file from backup storage again, and mark the snapshot as good if it is intact".into());
+        let words =
+            or_sealed("Read the file from backup storage again, and mark the snapshot as good if it is intact".into());
         offer("Verify again", words, opens(Does::Check), Action::ManageSnapshots);
     }
     if snapshot.state != SnapshotState::Taking {
@@ -330,8 +331,13 @@ mod tests {
     #[test]
     fn a_good_one_is_offered_every_way_back_and_a_protected_one_is_not_deleted() {
         let mut snapshot = sample::snapshot();
-        let ways =
-            [("Download", true), ("Open", true), ("Run restore drill", true), ("Restore…", true), ("Restore to new cluster…", true)];
+        let ways = [
+            ("Download", true),
+            ("Open", true),
+            ("Run restore drill", true),
+            ("Restore…", true),
+            ("Restore to new cluster…", true),
+        ];
         assert_eq!(labels(&snapshot, None), [&ways[..], &[("Unprotect", true), ("Delete…", false)]].concat());
         snapshot.protected = false;
         assert_eq!(labels(&snapshot, None)[5..], [("Protect", true), ("Delete…", true)]);

@@ -64,12 +64,8 @@ pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
         SnapshotState::Failed => badge(Tone::Bad, format!("Failed: {}", snapshot.problem)),
         SnapshotState::Good if snapshot.refused => badge(Tone::Bad, format!("Not restorable: {}", snapshot.problem)),
         SnapshotState::Good if !snapshot.problem.is_empty() => badge(Tone::Risk, format!("Good: {}", snapshot.problem)),
-        SnapshotState::Good if snapshot.content.is_some() => {
-            badge(Tone::Ok, "Verified".into())
-        }
-        SnapshotState::Good if snapshot.locked => {
-            badge(Tone::Quiet, "Encrypted, cannot be verified".into())
-        }
+        SnapshotState::Good if snapshot.content.is_some() => badge(Tone::Ok, "Verified".into()),
+        SnapshotState::Good if snapshot.locked => badge(Tone::Quiet, "Encrypted, cannot be verified".into()),
         SnapshotState::Good if snapshot.sealed_by_etcd == Some(true) => {
             badge(Tone::Ok, "Checksums valid, not verified yet".into())
         }
@@ -82,9 +78,7 @@ pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
     match &snapshot.origin {
         Origin::Asked => Cell::Text(format!("manual, by {}", snapshot.actor)),
         Origin::Schedule { .. } => Cell::Text("schedule".into()),
-        Origin::Operation { operation } => {
-            Cell::Link { href: routes::operation(operation), text: "operation".into() }
-        }
+        Origin::Operation { operation } => Cell::Link { href: routes::operation(operation), text: "operation".into() },
         Origin::Upload => Cell::Text(format!("uploaded by {}", snapshot.actor)),
     }
 }
@@ -279,7 +273,8 @@ impl List {
                 "cancel" => actions.cancel(id),
                 "download" => actions::download(&id),
                 "restore" => {
-                    let path = self.all.with_untracked(|all| all.iter().find(|s| s.id == id).map(actions::restore_path));
+                    let path =
+                        self.all.with_untracked(|all| all.iter().find(|s| s.id == id).map(actions::restore_path));
                     if let Some(path) = path {
                         navigator.go(path);
                     }

@@ -230,7 +230,9 @@ impl Form {
 
     fn given(self) -> Result<NewConsoleSchedule, Problem> {
         let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
-        let Ok(vault) = text(self.vault).parse() else { return Err(Problem::field("vault", "Select the backup storage")) };
+        let Ok(vault) = text(self.vault).parse() else {
+            return Err(Problem::field("vault", "Select the backup storage"));
+        };
         let Ok(keep) = text(self.keep).parse() else { return Err(Problem::field("keep", "Enter a whole number")) };
         Ok(NewConsoleSchedule {
             vault,

@@ -138,7 +138,9 @@ impl Form {
     fn given(self) -> Result<NewSchedule, Problem> {
         let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
         let (retention, jitter_seconds) = read_numbers(&self.numbers.map(text)).map_err(Problem::invalid)?;
-        let Ok(vault) = text(self.vault).parse() else { return Err(Problem::field("vault", "Select the backup storage")) };
+        let Ok(vault) = text(self.vault).parse() else {
+            return Err(Problem::field("vault", "Select the backup storage"));
+        };
         Ok(NewSchedule {
             vault,
             cron: text(self.cron),

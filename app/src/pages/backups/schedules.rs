@@ -112,7 +112,8 @@ pub(crate) fn panel(
     let none = memo(move || schedules.with(Vec::is_empty));
     let table = move || {
         if none.get() {
-            let words = "Without a schedule, snapshots are only taken manually and there is no alarm for missing backups.";
+            let words =
+                "Without a schedule, snapshots are only taken manually and there is no alarm for missing backups.";
             empty_state("No schedules", words, ().into_any())
         } else {
             view! { <DataTable caption="Schedules" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()

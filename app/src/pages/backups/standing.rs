@@ -46,8 +46,7 @@ pub(crate) fn words(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)
         all.push((Tone::Quiet, "No restore drill yet".to_owned()));
     }
     if health.drills_off {
-        let words =
-            "Restore drills are off: snapshots are encrypted and their backup storage has no age identity";
+        let words = "Restore drills are off: snapshots are encrypted and their backup storage has no age identity";
         all.push((Tone::Risk, words.to_owned()));
     }
     if !health.scheduled {

@@ -170,8 +170,9 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
 
 fn sure(deleting: RwSignal<Option<Vault>>, again: Callback<()>) -> AnyView {
     let (open, task, toasts) = (open_while(deleting), Task::new(), Toasts::get());
-    let title =
-        Signal::derive(move || deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Remove {} from the console?", v.name))));
+    let title = Signal::derive(move || {
+        deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Remove {} from the console?", v.name)))
+    });
     let forget = Callback::new(move |()| {
         let Some(id) = deleting.with_untracked(|v| v.as_ref().map(|v| v.id.clone())) else { return };
         task.run(move || {

@@ -92,7 +92,8 @@ pub(super) fn dialog(view: ClusterSignal, chosen: Chosen) -> AnyView {
             Some((v.id.clone(), member.id, member.name.clone(), offers(v, member)))
         })
     });
-    let title = Signal::derive(move || shown.with(|s| s.as_ref().map_or(String::new(), |s| format!("Actions for {}", s.2))));
+    let title =
+        Signal::derive(move || shown.with(|s| s.as_ref().map_or(String::new(), |s| format!("Actions for {}", s.2))));
     view! {
         <Dialog open=open title=title>
             {move || shown.get().map(|(cluster, member, _, offers)| list(&cluster, member, offers))}

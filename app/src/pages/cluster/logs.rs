@@ -176,8 +176,7 @@ fn logs(view: ClusterSignal) -> AnyView {
 fn filters(names: Vec<String>, member: RwSignal<String>, least: RwSignal<String>, text: RwSignal<String>) -> AnyView {
     let all = std::iter::once((String::new(), "All members".to_owned()));
     let names = all.chain(names.into_iter().filter(|n| !n.is_empty()).map(|n| (n.clone(), n))).collect();
-    let levels =
-        [("", "All levels"), ("info", "Info and above"), ("warn", "Warnings and errors"), ("error", "Errors")];
+    let levels = [("", "All levels"), ("info", "Info and above"), ("warn", "Warnings and errors"), ("error", "Errors")];
     let levels = levels.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
     view! {
         <Select label="Member" name="log_member" value=member options=names/>
@@ -338,10 +337,7 @@ mod tests {
     #[test]
     fn the_status_tells_what_is_hidden_and_what_waits() {
         assert_eq!(status_words(Link::Live, 0, 0, None), "0 lines: loading logs…");
-        assert_eq!(
-            status_words(Link::Live, 500, 400, None),
-            "400 of 500 lines, showing the newest 300: following"
-        );
+        assert_eq!(status_words(Link::Live, 500, 400, None), "400 of 500 lines, showing the newest 300: following");
         assert_eq!(status_words(Link::Live, 5, 5, Some(1)), "5 lines: paused, 1 line received since");
         assert!(status_words(Link::Lost, 5, 5, None).contains("disconnected"));
     }

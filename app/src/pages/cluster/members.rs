@@ -103,7 +103,9 @@ fn name(view: &ClusterView, member: &MemberView) -> Cell {
 /// The latency of the last response. An unreachable member has none.
 fn answer(member: &MemberView) -> Cell {
     match (&member.reachability, &member.status) {
-        (Reachability::Answering, Some(s)) => Cell::Number { value: s.answer_micros.into(), text: format::millis(s.answer_micros) },
+        (Reachability::Answering, Some(s)) => {
+            Cell::Number { value: s.answer_micros.into(), text: format::millis(s.answer_micros) }
+        }
         _ => Cell::Empty,
     }
 }

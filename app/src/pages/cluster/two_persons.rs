@@ -57,7 +57,8 @@ fn rule_form(id: StoredValue<ClusterId>, on: bool, open: RwSignal<bool>) -> AnyV
     });
     let said = if on {
         view! { <p>"The two-person rule is enabled. To disable it, you need approval from another user who can run \
-         dangerous operations on this cluster."</p> }.boxed()
+        dangerous operations on this cluster."</p> }
+        .boxed()
     } else {
         view! {
             <p>"One user requests an operation, and it starts when another user approves the same plan. The rule \

@@ -239,7 +239,11 @@ impl Comparing {
         });
         let same = move || {
             same.get().then(|| {
-                empty_state("No differences", "All keys that you can read have the same value on both sides.", ().into_any())
+                empty_state(
+                    "No differences",
+                    "All keys that you can read have the same value on both sides.",
+                    ().into_any(),
+                )
             })
         };
         let stop = Callback::new(move |()| self.stopped.set(true));

@@ -256,7 +256,8 @@ fn names_only(opened: Opened) -> AnyView {
         format!("{}. Ask an admin for access to this key.", rights.allowed(Action::ReadValues))
     } else {
         "Your role can list keys but cannot read values. Reading values requires the operator or admin role, \
-         unless a key rule says otherwise. Ask an admin for access.".to_owned()
+         unless a key rule says otherwise. Ask an admin for access."
+            .to_owned()
     };
     view! {
         <div class="note tone-info">

@@ -101,7 +101,11 @@ pub(super) fn tab(opened: Opened) -> AnyView {
     let (browser, key) = (opened.browser, opened.name());
     let separator = browser.place.with_untracked(|place| place.separator.clone());
     let around = folder_of(&key, &separator);
-    let words = if around.is_empty() { "Watch all keys in the cluster".to_owned() } else { format!("Watch all keys under {around}") };
+    let words = if around.is_empty() {
+        "Watch all keys in the cluster".to_owned()
+    } else {
+        format!("Watch all keys under {around}")
+    };
     let whole = browser.rights.may(Action::ReadValues, &around);
     let whole = whole.then(|| view! { <CheckBox label=words name="whole_folder" value=folder/> });
     let here = Signal::stored(true);

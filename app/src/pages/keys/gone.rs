@@ -68,7 +68,9 @@ fn words(seen: Option<Wide>, write: bool) -> String {
             let restore = if write { " You can restore that version." } else { "" };
             format!("The key no longer exists. You last viewed it at rev {}.{restore}", format::count(revision.0))
         }
-        None => "The key was deleted or never existed. Its history shows any versions since the last compaction.".to_owned(),
+        None => {
+            "The key was deleted or never existed. Its history shows any versions since the last compaction.".to_owned()
+        }
     }
 }
 

@@ -24,7 +24,8 @@ pub(super) fn head(browser: Browser, search: Search, many: Many) -> AnyView {
     });
     let bar = move || {
         progress.get().map(|(value, max)| {
-            view! { <progress value=value.to_string() max=max.to_string() aria-label="Keys indexed"></progress> }.boxed()
+            view! { <progress value=value.to_string() max=max.to_string() aria-label="Keys indexed"></progress> }
+                .boxed()
         })
     };
     let note = move || {

@@ -146,8 +146,10 @@ fn list_words(files: Option<&[KeyFile]>, busy: bool) -> &'static str {
         None if busy => "Loading…",
         None => "",
         Some([]) => "No saved files. Uploads, and copies of keys saved before a change, are kept here for 7 days.",
-        Some(_) => "Files for this cluster, stored encrypted, newest first. The oldest uploads are deleted when space is \
-         needed.",
+        Some(_) => {
+            "Files for this cluster, stored encrypted, newest first. The oldest uploads are deleted when space is \
+         needed."
+        }
     }
 }
 

@@ -134,8 +134,9 @@ fn panel(cluster: ClusterId, first: Result<LeasePage, Problem>) -> AnyView {
     let again = Callback::new(move |()| leased.read(leased.place.get_untracked()));
     let none = move || {
         let nothing = leased.place.with(|place| place.all == 0) && leased.task.problem.with(Option::is_none);
-        nothing
-            .then(|| empty_state("No leases", "Keys attached to a lease are deleted when the lease expires.", ().into_any()))
+        nothing.then(|| {
+            empty_state("No leases", "Keys attached to a lease are deleted when the lease expires.", ().into_any())
+        })
     };
     let heading = move || leased.place.with(|place| format::counted(place.all, "lease"));
     let many = memo(move || leased.place.with(|place| place.is_one_of_many()));

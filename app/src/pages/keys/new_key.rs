@@ -36,10 +36,9 @@ pub(super) fn typed_key(field: &'static str, text: &str) -> Result<Key, Problem>
 pub(crate) fn typed_prefix(field: &'static str, text: &str) -> Result<Key, Problem> {
     let key: Key = text.parse().map_err(|error| Problem::field(field, format!("Invalid key: {error}")))?;
     match key.as_bytes().len() {
-        length if length > KEY_MAX => Err(Problem::field(
-            field,
-            format!("The key is too long: {length} bytes (maximum {KEY_MAX})"),
-        )),
+        length if length > KEY_MAX => {
+            Err(Problem::field(field, format!("The key is too long: {length} bytes (maximum {KEY_MAX})")))
+        }
         _ => Ok(key),
     }
 }

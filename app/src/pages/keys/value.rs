@@ -143,7 +143,8 @@ fn tree(lines: Vec<TreeLine>) -> AnyView {
     };
     let cut = move || {
         let more = shown.with(Vec::len).saturating_sub(LINES);
-        (more > 0).then(|| format!("{} not shown. Collapse some nodes, or switch to JSON.", format::plural(more, "line")))
+        (more > 0)
+            .then(|| format!("{} not shown. Collapse some nodes, or switch to JSON.", format::plural(more, "line")))
     };
     view! {
         <ul class="value json-tree" aria-label="Value">

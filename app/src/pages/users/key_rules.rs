@@ -25,8 +25,7 @@ use quorate_domain::{
 
 const WHAT_RULES_DO: &str = "In a cluster with key rules, the user can access only keys under the listed prefixes. Without rules, the \
  user's role applies. Rules never restrict a cluster's admins.";
-const PREFIX_HINT: &str =
-    "Leave empty for all keys. Escape a backslash as \\\\ and a non-text byte as \\xHH.";
+const PREFIX_HINT: &str = "Leave empty for all keys. Escape a backslash as \\\\ and a non-text byte as \\xHH.";
 
 /// The dialog of the chosen user.
 pub(super) fn dialog(chosen: RwSignal<Option<UserSummary>>, open: RwSignal<bool>) -> AnyView {
@@ -320,7 +319,11 @@ mod tests {
         let problem = rules_of(&[typed("", "/a/"), typed("", "\\q"), typed("lab", "/b/")]).expect_err("wrong");
         let fields: Vec<&str> = problem.fields.iter().map(|error| error.field.as_str()).collect();
         assert_eq!(fields, ["rules.1.prefix", "rules.2.cluster"]);
-        assert!(problem.message_for("rules.1.prefix").is_some_and(|words| words.contains("invalid escape sequence at byte offset 0")));
+        assert!(
+            problem
+                .message_for("rules.1.prefix")
+                .is_some_and(|words| words.contains("invalid escape sequence at byte offset 0"))
+        );
     }
 
     #[test]

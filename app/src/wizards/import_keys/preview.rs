@@ -134,11 +134,7 @@ impl Preview {
         let idle = memo(move || self.told.with(|told| told.as_ref().is_some_and(idle)));
         let idle = move || {
             idle.get().then(|| {
-                empty_state(
-                    "No changes",
-                    "No keys would be created or overwritten in this mode.",
-                    ().into_any(),
-                )
+                empty_state("No changes", "No keys would be created or overwritten in this mode.", ().into_any())
             })
         };
         let problems =
@@ -152,7 +148,8 @@ impl Preview {
             }
         });
         let more = move || {
-            next.get().map(|_| view! { <Button label="Show more" look=Look::Bare busy=self.naming.busy on_press=more/> })
+            next.get()
+                .map(|_| view! { <Button label="Show more" look=Look::Bare busy=self.naming.busy on_press=more/> })
         };
         let cluster = importing.cluster.get_value();
         let values = Session::get().may_in(Some(&cluster), Action::ReadValues);
@@ -244,12 +241,8 @@ fn problem_list(problems: &[(Wide, String)]) -> AnyView {
 
 /// `3 are made · 2 are replaced · 10 have their value already · 1 stays`.
 fn words(told: &ImportPreview) -> String {
-    let counts = [
-        (told.adds, "to create"),
-        (told.changes, "to overwrite"),
-        (told.skipped, "to skip"),
-        (told.same, "unchanged"),
-    ];
+    let counts =
+        [(told.adds, "to create"), (told.changes, "to overwrite"), (told.skipped, "to skip"), (told.same, "unchanged")];
     counts.map(|(count, words)| format!("{} {words}", format::count(count.0))).join(" · ")
 }
 

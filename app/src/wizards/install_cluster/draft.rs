@@ -98,7 +98,9 @@ impl Draft {
 fn number<N: std::str::FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>, put: impl FnOnce(N)) {
     match text.trim().parse() {
         Ok(value) => put(value),
-        Err(_) => errors.push(FieldError { field: field.into(), message: "Enter a whole number in the allowed range".into() }),
+        Err(_) => {
+            errors.push(FieldError { field: field.into(), message: "Enter a whole number in the allowed range".into() })
+        }
     }
 }
 

@@ -36,7 +36,9 @@ pub(super) fn said(members: &[Survivor], said: &[HostId]) -> Result<Vec<HostId>,
     let strangers = strangers(members);
     if !strangers.is_empty() {
         let names = strangers.join(", ");
-        return wrong(format!("Add the hosts of {names} first: the console cannot fence a member on an unregistered host"));
+        return wrong(format!(
+            "Add the hosts of {names} first: the console cannot fence a member on an unregistered host"
+        ));
     }
     let hosts: Vec<HostId> = away(members).filter_map(|member| member.host.clone()).collect();
     if hosts.iter().any(|host| !said.contains(host)) {
@@ -187,7 +189,10 @@ mod tests {
         let host = |n| HostId::from_random([n; 10]);
         let members = [survivor(1, Presence::Runs), survivor(2, Presence::Silent), survivor(3, Presence::Stopped)];
         let wrong = said(&members, &[]).expect_err("nobody said so");
-        assert!(wrong.field == "unfenced" && wrong.message.starts_with("Confirm that each unreachable host"), "{wrong:?}");
+        assert!(
+            wrong.field == "unfenced" && wrong.message.starts_with("Confirm that each unreachable host"),
+            "{wrong:?}"
+        );
         assert_eq!(said(&members, &[host(3), host(2)]), Ok(vec![host(2)]), "lab3 is reached again");
         let stranger = Survivor { host: None, ..survivor(4, Presence::Unknown) };
         let members = [members[0].clone(), members[1].clone(), stranger];

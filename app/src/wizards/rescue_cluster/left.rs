@@ -148,10 +148,6 @@ pub(super) mod tests {
         assert_eq!(state(&member, true), (Tone::Bad, words.to_owned()));
         let aside = "/var/lib/etcd/aside-tok/member".to_owned();
         let held = Survivor { aside, remains: None, ..survivor(1, Presence::Held) };
-        assert!(
-            state(&held, true)
-                .1
-                .ends_with("unfinished operation: data moved to /var/lib/etcd/aside-tok/member")
-        );
+        assert!(state(&held, true).1.ends_with("unfinished operation: data moved to /var/lib/etcd/aside-tok/member"));
     }
 }

@@ -153,10 +153,15 @@ impl Hosts {
         let row = self.host_summary(id).await?;
         let moved = target.address != row.address || target.port != row.port;
         if let Some(by) = &row.operation {
-            return Err(CoreError::conflict(format!("Operation {by} is using this host; edit the host after the operation ends")));
+            return Err(CoreError::conflict(format!(
+                "Operation {by} is using this host; edit the host after the operation ends"
+            )));
         }
         if moved && row.cluster.is_some() {
-            let title = format!("Cannot change the address of {}: it hosts a cluster member, which is identified by that address", row.name);
+            let title = format!(
+                "Cannot change the address of {}: it hosts a cluster member, which is identified by that address",
+                row.name
+            );
             return Err(CoreError::conflict(title));
         }
         if moved {
@@ -268,7 +273,10 @@ impl Hosts {
             return Err(CoreError::conflict(format!("Operation {by} is using {}; wait until it ends", host.name)));
         }
         if host.cluster.is_some() {
-            let title = format!("{} hosts a cluster member; first remove the member, or remove the cluster from the console", host.name);
+            let title = format!(
+                "{} hosts a cluster member; first remove the member, or remove the cluster from the console",
+                host.name
+            );
             return Err(CoreError::conflict(title));
         }
         self.no_drill_needs(id, &host.name).await?;

@@ -237,7 +237,11 @@ fn limits_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String
         Scope::Global => token.limited() && allows(token.role.min(actor.rights.role), action),
         Scope::Cluster(cluster) | Scope::Keys(cluster, _) => actor.rights.is_for_others(cluster),
     };
-    let what = if *scope == Scope::Global { "this action applies to the entire console" } else { "this cluster is not one of them" };
+    let what = if *scope == Scope::Global {
+        "this action applies to the entire console"
+    } else {
+        "this cluster is not one of them"
+    };
     outside.then(|| format!("The token {name} is limited to specific clusters, and {what}"))
 }
 

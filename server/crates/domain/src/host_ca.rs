@@ -73,7 +73,9 @@ pub fn tidy_patterns(text: &str) -> Result<String, String> {
     for part in &parts {
         let body = part.strip_prefix('!').unwrap_or(part);
         if body.is_empty() || !body.chars().all(plain) {
-            return Err(format!("Invalid address pattern “{part}”: use letters, digits, . : _ - and the wildcards * ?"));
+            return Err(format!(
+                "Invalid address pattern “{part}”: use letters, digits, . : _ - and the wildcards * ?"
+            ));
         }
     }
     let tidy = parts.join(",");

@@ -126,10 +126,9 @@ pub fn changes(before: &HostSummary, after: &HostSummary, ways: [&str; 2]) -> Ve
 fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)> {
     match (before, after) {
         (Trust::Changed { .. }, Trust::Changed { .. }) => None,
-        (_, Trust::Changed { .. }) => Some((
-            HostEventKind::KeyChanged,
-            "Host key changed; connections are blocked".into(),
-        )),
+        (_, Trust::Changed { .. }) => {
+            Some((HostEventKind::KeyChanged, "Host key changed; connections are blocked".into()))
+        }
         (Trust::Changed { pinned, .. }, Trust::Trusted { keys, .. }) if pinned == keys => {
             Some((HostEventKind::KeyBack, "Host presents the trusted key again".into()))
         }
@@ -222,7 +221,8 @@ fn machine_change(before: &HostFacts, after: &HostFacts) -> String {
     let missing = |of: &HostFacts, from: &HostFacts| -> Vec<String> {
         of.addresses.iter().filter(|address| !from.addresses.contains(address)).cloned().collect()
     };
-    for (addresses, what) in [(missing(after, before), "address added:"), (missing(before, after), "address removed:")] {
+    for (addresses, what) in [(missing(after, before), "address added:"), (missing(before, after), "address removed:")]
+    {
         said.extend((!addresses.is_empty()).then(|| format!("{what} {}", addresses.join(", "))));
     }
     sentence(&said)

@@ -103,6 +103,9 @@ pub struct InstallParams {
     /// `snapshot-count`; the version's default if omitted.
     #[serde(default)]
     pub snapshot_count: Option<u32>,
+    /// Create a schedule that takes a snapshot every day at 02:00 UTC.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub daily_backup: bool,
 }
 
 fn default_version() -> Version {
@@ -150,6 +153,7 @@ impl InstallParams {
             heartbeat_millis: default_heartbeat(),
             election_millis: default_election(),
             snapshot_count: None,
+            daily_backup: false,
         }
     }
 
@@ -268,7 +272,10 @@ pub(crate) fn in_range(value: u64, least: u64, most: u64, words: &str) -> Result
 /// Checks the pair of heartbeat and election timeout, which etcd judges at every start (`Validate` in its embed package).
 pub(crate) fn check_times(heartbeat_millis: u32, election_millis: u32) -> Result<(), String> {
     if election_millis < heartbeat_millis.saturating_mul(5) {
-        return Err("etcd requires an election timeout of at least 5 times the heartbeat interval; 10 times is recommended".into());
+        return Err(
+            "etcd requires an election timeout of at least 5 times the heartbeat interval; 10 times is recommended"
+                .into(),
+        );
     }
     Ok(())
 }

@@ -43,12 +43,17 @@ pub fn check(hosts: &[HostSummary], host: &HostSummary) -> Result<(), String> {
         return Err("This host is no longer registered; select another jump host".into());
     };
     if way(&then, first).iter().any(|on| on.id == host.id) {
-        return Err(format!("{} is itself reached through {}, so it cannot be that host's jump host", first.name, host.name));
+        return Err(format!(
+            "{} is itself reached through {}, so it cannot be that host's jump host",
+            first.name, host.name
+        ));
     }
     let touched = |known: &HostSummary| known.id == host.id || way(&then, known).iter().any(|on| on.id == host.id);
     match then.iter().find(|known| touched(known) && way(&then, known).len() > MOST) {
         None => Ok(()),
-        Some(far) => Err(format!("{} would be reached through more than {MOST} jump hosts; use a shorter chain", far.name)),
+        Some(far) => {
+            Err(format!("{} would be reached through more than {MOST} jump hosts; use a shorter chain", far.name))
+        }
     }
 }
 
@@ -100,7 +105,10 @@ mod tests {
         assert!(refused(1, 1).contains("its own jump host"));
         assert!(refused(1, 4).starts_with("lab4 is itself reached through lab1"));
         assert!(refused(5, 4).starts_with("lab5 would be reached through more than 3 jump hosts"));
-        assert!(refused(1, 5).starts_with("lab4 would be reached through more than 3 jump hosts"), "others move with it");
+        assert!(
+            refused(1, 5).starts_with("lab4 would be reached through more than 3 jump hosts"),
+            "others move with it"
+        );
         assert!(refused(5, 9).contains("no longer registered"));
         for (n, jump) in [(5, Some(3)), (4, Some(5)), (4, None), (6, Some(3))] {
             assert_eq!(check(&hosts, &host(n, jump)), Ok(()), "{n} {jump:?}");

@@ -306,7 +306,8 @@ impl AddMemberParams {
         if self.leave_as_learner && self.members.len() > 1 {
             errors.push(FieldError {
                 field: "members".into(),
-                message: "Select one host, or add the members as voters: a cluster can have only one learner at a time".into(),
+                message: "Select one host, or add the members as voters: a cluster can have only one learner at a time"
+                    .into(),
             });
         }
         errors

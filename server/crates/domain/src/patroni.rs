@@ -73,7 +73,10 @@ pub fn warnings(scopes: &[PatroniScope], gap: Gap) -> Vec<String> {
         Gap::ForGood if scopes.is_empty() => Vec::new(),
         Gap::ForGood => {
             let names: Vec<String> = scopes.iter().map(PatroniScope::name).collect();
-            vec![format!("Patroni stores the state of {} in this cluster. Without it, PostgreSQL has no primary.", names.join(", "))]
+            vec![format!(
+                "Patroni stores the state of {} in this cluster. Without it, PostgreSQL has no primary.",
+                names.join(", ")
+            )]
         }
     }
 }

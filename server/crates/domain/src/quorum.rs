@@ -44,8 +44,12 @@ impl Tolerance {
     pub fn advice(voters: usize) -> Option<String> {
         match voters {
             0 => Some("A cluster needs at least one member".into()),
-            1 => Some("A single member tolerates no failures: every restart stops the cluster. Use three members.".into()),
-            2 => Some("Two members are less reliable than one: a failure of either stops writes. Use three members.".into()),
+            1 => Some(
+                "A single member tolerates no failures: every restart stops the cluster. Use three members.".into(),
+            ),
+            2 => Some(
+                "Two members are less reliable than one: a failure of either stops writes. Use three members.".into(),
+            ),
             n if n % 2 == 0 => Some(format!(
                 "{n} members tolerate no more failures than {} members ({}), and every write needs one more \
                  vote. Use an odd number.",

@@ -211,8 +211,7 @@ impl Snapshot {
 }
 
 /// Why nothing but a download becomes of an encrypted one.
-const LOCKED: &str =
-    "the snapshot is encrypted, and the console has no identity to decrypt it: add the age identity to its \
+const LOCKED: &str = "the snapshot is encrypted, and the console has no identity to decrypt it: add the age identity to its \
      backup storage first";
 
 /// The JSON manifest stored next to a snapshot, so that the snapshot can be used without the console.

@@ -54,7 +54,9 @@ impl TokenExpiry {
             return Err("The expiry must be in the future; choose a later date".to_owned());
         }
         if end > now.plus_millis(i64::from(DAYS_MAX) * DAY_MILLIS) {
-            return Err(format!("A token can be valid for at most {DAYS_MAX} days; choose an earlier date, or no expiry"));
+            return Err(format!(
+                "A token can be valid for at most {DAYS_MAX} days; choose an earlier date, or no expiry"
+            ));
         }
         Ok(Some(end))
     }

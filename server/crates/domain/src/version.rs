@@ -167,7 +167,10 @@ const MARKS: [(Version, Version, Mark); 9] = [
     (
         Version::new(3, 5, 0),
         Version::new(3, 5, 3),
-        Mark { severity: Severity::DataLoss, text: "Members can have inconsistent data after a crash (fixed in 3.5.3)" },
+        Mark {
+            severity: Severity::DataLoss,
+            text: "Members can have inconsistent data after a crash (fixed in 3.5.3)",
+        },
     ),
     (
         Version::new(3, 5, 0),

@@ -119,9 +119,7 @@ impl Material {
         let no_key = "Expected an unencrypted PEM private key, starting with “-----BEGIN … PRIVATE KEY-----”";
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| bad("key", no_key))?;
         let paired = config.with_client_auth_cert(chain, key).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => {
-                bad("key", "The private key does not match the certificate")
-            }
+            rustls::Error::InconsistentKeys(_) => bad("key", "The private key does not match the certificate"),
             other => bad("certificate", format!("Invalid certificate or private key: {other}")),
         });
         paired.map(full_handshakes)
@@ -185,13 +183,17 @@ pub(crate) fn tls_words(error: &rustls::Error) -> Option<String> {
         Error::InvalidCertificate(bad) => match bad {
             Bad::UnknownIssuer | Bad::BadSignature => "the server certificate is not signed by the configured CA",
             Bad::Expired | Bad::ExpiredContext { .. } => "the server certificate has expired",
-            Bad::NotValidYet | Bad::NotValidYetContext { .. } => "the server certificate is not yet valid: check the clocks",
+            Bad::NotValidYet | Bad::NotValidYetContext { .. } => {
+                "the server certificate is not yet valid: check the clocks"
+            }
             Bad::NotValidForName | Bad::NotValidForNameContext { .. } => {
                 "the server certificate is not valid for the host in this URL"
             }
             _ => return Some(format!("invalid server certificate: {bad}")),
         },
-        Error::AlertReceived(Alert::CertificateRequired) => "the server requires a client certificate, but none is configured",
+        Error::AlertReceived(Alert::CertificateRequired) => {
+            "the server requires a client certificate, but none is configured"
+        }
         Error::AlertReceived(
             Alert::BadCertificate | Alert::UnknownCA | Alert::CertificateUnknown | Alert::DecryptError,
         ) => "the client certificate is missing or not signed by a CA that the server trusts",

@@ -69,7 +69,9 @@ impl MemberEndpoint {
         match uri.scheme_str() {
             Some("http") => {}
             Some("https") if self.access.has_tls() => {}
-            Some("https") => return Err(bad("https:// requires a CA certificate, but none is configured for this cluster")),
+            Some("https") => {
+                return Err(bad("https:// requires a CA certificate, but none is configured for this cluster"));
+            }
             _ => return Err(bad("the scheme must be http:// or https://")),
         }
         if uri.host().is_none_or(str::is_empty) {
@@ -150,7 +152,9 @@ impl MemberEndpoint {
         match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
             Ok(secured) => Ok(Box::new(secured)),
             Err(e) if matches!(e.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
-                let reason = "the connection was closed during the TLS handshake: the server may not use TLS on this port".into();
+                let reason =
+                    "the connection was closed during the TLS handshake: the server may not use TLS on this port"
+                        .into();
                 Err(EtcdError::Unreachable { reason, source: Box::new(e) })
             }
             Err(e) => Err(EtcdError::unreachable(Box::new(e))),

@@ -79,7 +79,8 @@ impl MemberClient {
             let mut client = etcd.watch_client().max_decoding_message_size(ANSWER_MAX);
             let mut stream = client.watch(from, Some(options)).await?;
             let first = stream.message().await?;
-            let first = first.ok_or_else(|| EtcdError::Malformed("the watch stream closed before the watch was created".into()))?;
+            let first = first
+                .ok_or_else(|| EtcdError::Malformed("the watch stream closed before the watch was created".into()))?;
             let refused = first.canceled().then(|| (first.compact_revision(), first.cancel_reason().to_owned()));
             Ok((stream, refused))
         });

@@ -50,7 +50,10 @@ impl Share {
     pub fn resize(&mut self, bytes: usize) -> Result<(), OverBudget> {
         let Budget { each, all, taken } = &*self.budget;
         if bytes > self.bytes && bytes > *each {
-            return Err(OverBudget(format!("the keys exceed the index memory limit of {} MiB per cluster", each >> 20)));
+            return Err(OverBudget(format!(
+                "the keys exceed the index memory limit of {} MiB per cluster",
+                each >> 20
+            )));
         }
         let fits = |now: usize| {
             let new = now.saturating_sub(self.bytes).saturating_add(bytes);
@@ -59,8 +62,7 @@ impl Share {
         match taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, fits) {
             Ok(_) => self.bytes = bytes,
             Err(_) => {
-                let words =
-                    format!("the memory limit of {} MiB for all key indexes is reached", all >> 20);
+                let words = format!("the memory limit of {} MiB for all key indexes is reached", all >> 20);
                 return Err(OverBudget(words));
             }
         }

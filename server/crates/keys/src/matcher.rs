@@ -39,7 +39,10 @@ impl Matcher {
     pub fn new(search: &KeySearch) -> Result<Self, FieldError> {
         let KeySearch { pattern, how, ignore_case, .. } = search;
         if pattern.len() > PATTERN_MAX {
-            return Err(wrong(format!("The pattern must be at most {PATTERN_MAX} bytes long, but is {} bytes.", pattern.len())));
+            return Err(wrong(format!(
+                "The pattern must be at most {PATTERN_MAX} bytes long, but is {} bytes.",
+                pattern.len()
+            )));
         }
         let bytes = pattern.as_bytes().to_vec();
         let mut literal = Vec::new();

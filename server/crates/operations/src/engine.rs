@@ -295,8 +295,7 @@ impl Engine {
                 let step = progress.next_step().unwrap_or(0);
                 // An ended console may have left the step in the middle.
                 let begun = progress.steps.get(step) == Some(&StepState::Running);
-                self.log(id, step, LogKind::Cancelled, if begun { WITHIN } else { "cancelled between steps" })
-                    .await?;
+                self.log(id, step, LogKind::Cancelled, if begun { WITHIN } else { "cancelled between steps" }).await?;
                 Ok(Pass::Rests)
             }
             OperationState::Undoing => self.backward(&row, &progress).await,

@@ -70,8 +70,10 @@ pub enum OperationError {
     #[error("cancelled by a user")]
     Cancelled,
     /// A job vanished without a result (its host restarted).
-    #[error("{host}: the job was interrupted and left no result. Retry checks the current state and reruns the job if \
-     needed")]
+    #[error(
+        "{host}: the job was interrupted and left no result. Retry checks the current state and reruns the job if \
+     needed"
+    )]
     JobLost {
         /// Name.
         host: String,

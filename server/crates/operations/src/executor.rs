@@ -202,8 +202,10 @@ impl StepExecutor {
                 let release =
                     releases::fetch_release(base_url, *version, *arch, &cache, &mut |_| {}).await.map_err(wrap)?;
                 if release.sha256 != *sha256 {
-                    let why =
-                        format!("archive checksum mismatch: SHA-256 is {}, expected {sha256}. Review the plan again", release.sha256);
+                    let why = format!(
+                        "archive checksum mismatch: SHA-256 is {}, expected {sha256}. Review the plan again",
+                        release.sha256
+                    );
                     return Err(OperationError::Verify(why));
                 }
                 let to = PushTo { path, owner: "root", group: "root", mode: 0o600 };
@@ -262,7 +264,13 @@ impl StepExecutor {
             Effect::UpdateCluster(update) => inventory.update_cluster(id, update).await?,
             Effect::LeaveHostTask(part) => {
                 inventory.leave_host_task(&self.task.operation, id, part).await?;
-                self.say(place, format!("if {} is unreachable, the console finishes the cleanup when the host is back online", part.host_name));
+                self.say(
+                    place,
+                    format!(
+                        "if {} is unreachable, the console finishes the cleanup when the host is back online",
+                        part.host_name
+                    ),
+                );
             }
             _ => {}
         }

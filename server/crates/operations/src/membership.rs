@@ -75,11 +75,14 @@ pub(crate) fn restart_is_an_outage(scene: &PlanningContext, new: usize) -> bool 
 
 /// What the rules say to a restart of a member; an outage that is declared by typing the name is a warning.
 pub(crate) fn restart_ruling(scene: &PlanningContext, seat: &Seat) -> Check {
-    let mut ruling = scene.ruling(&seat.name(), &Change::Restart(seat.listed.id), "Bring the other members back online first");
+    let mut ruling =
+        scene.ruling(&seat.name(), &Change::Restart(seat.listed.id), "Bring the other members back online first");
     if restart_is_an_outage(scene, 0) && ruling.verdict == Verdict::Fail {
         ruling.verdict = Verdict::Warn;
-        ruling.advice = "Writes are unavailable until the member is back online. Choose a time with low traffic, or add \
-         members first".into();
+        ruling.advice =
+            "Writes are unavailable until the member is back online. Choose a time with low traffic, or add \
+         members first"
+                .into();
     }
     ruling
 }
@@ -108,8 +111,10 @@ pub(crate) fn before_restart(target: &ClusterTarget, seat: &Seat, outage: bool) 
     if !outage || !votes(seat) {
         let guard = Effect::Guard {
             condition: Condition::CanStop { cluster: target.clone(), member: who },
-            otherwise: "stopping this member now would cause quorum loss. Wait until the other members are healthy, then \
-             retry".into(),
+            otherwise:
+                "stopping this member now would cause quorum loss. Wait until the other members are healthy, then \
+             retry"
+                    .into(),
         };
         actions.push(guard.into());
     }
@@ -149,7 +154,9 @@ pub(crate) fn votes(seat: &Seat) -> bool {
 pub(crate) fn promotion_mark(scene: &PlanningContext) -> Option<String> {
     let version = scene.version();
     version.forgets_promotions().then(|| {
-        format!("etcd {version} does not persist a promotion in the store that 3.6 reads. Upgrade to 3.5.32 or later \
-         before you upgrade to 3.6")
+        format!(
+            "etcd {version} does not persist a promotion in the store that 3.6 reads. Upgrade to 3.5.32 or later \
+         before you upgrade to 3.6"
+        )
     })
 }

@@ -79,9 +79,7 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::Guard { condition, otherwise } => EffectView::Record {
             what: format!("continue only if {}; otherwise: {otherwise}", condition_words(condition)),
         },
-        Effect::ForgetCluster { name } => {
-            EffectView::Record { what: format!("remove {name} from the console") }
-        }
+        Effect::ForgetCluster { name } => EffectView::Record { what: format!("remove {name} from the console") },
         Effect::Wait { condition, deadline_seconds } => {
             EffectView::Wait { condition: condition_words(condition), deadline_seconds: *deadline_seconds }
         }
@@ -112,6 +110,9 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::CloseHostTask(part) => {
             EffectView::Record { what: format!("close the cleanup task for {} on {}", part.member, part.host_name) }
         }
+        Effect::RegisterCluster(new) if new.daily_backup => EffectView::Record {
+            what: format!("add {} to the console and schedule a daily snapshot at 02:00 UTC", new.name),
+        },
         Effect::RegisterCluster(new) => {
             EffectView::Record { what: format!("add {} to the console and start monitoring it", new.name) }
         }

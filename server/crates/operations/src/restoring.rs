@@ -152,7 +152,13 @@ pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: Option<u64>) 
 /// Whether the data directory has `needed` bytes free.
 pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> Check {
     let (verdict, answer) = space(needed, free, "the data directory");
-    Check::new("disk", subject, verdict, answer, "Free some disk space: the existing data is kept next to the restored data")
+    Check::new(
+        "disk",
+        subject,
+        verdict,
+        answer,
+        "Free some disk space: the existing data is kept next to the restored data",
+    )
 }
 
 /// Whether a host has room for so many bytes where they lie before root puts them beside the data.

@@ -237,7 +237,11 @@ fn once_it_is_back(part: &HostPart) -> String {
             _ => None,
         })
         .collect();
-    let text = format!("If {} is unreachable, run these commands on it as root when it is back online: {}", part.host_name, commands.join("; "));
+    let text = format!(
+        "If {} is unreachable, run these commands on it as root when it is back online: {}",
+        part.host_name,
+        commands.join("; ")
+    );
     format!("echo {} >&2", word(&text))
 }
 

@@ -47,7 +47,8 @@ fn certificate_in_words(target: &Target, said: &str) -> String {
             "the host certificate has expired; sign the host key again and reload sshd on the host".into()
         }
         said if said.ends_with("not yet valid") => {
-            "the host certificate is not valid yet; check the clocks of the console and the certificate authority".into()
+            "the host certificate is not valid yet; check the clocks of the console and the certificate authority"
+                .into()
         }
         said if said.ends_with("not a listed principal") => format!(
             "the host certificate is not valid for {}; add that name as a principal, or register the host \
@@ -261,7 +262,10 @@ mod tests {
         let silent = said(&["connect failed: Connection timed out"]);
         assert!(matches!(silent, Some(RemoteError::ConnectTimeout { .. })));
         let closed = said(&["administratively prohibited: open failed"]).expect("closed");
-        assert!(closed.to_string().contains("bastion: cannot open a tunnel to 10.0.0.1:22: administratively"), "{closed}");
+        assert!(
+            closed.to_string().contains("bastion: cannot open a tunnel to 10.0.0.1:22: administratively"),
+            "{closed}"
+        );
         let unsure = said(&["connect failed: No route to host", "connect failed: Connection refused"]);
         assert!(matches!(unsure, Some(RemoteError::NotSsh { detail, .. }) if detail.contains("; or: ")));
         assert!(said(&[]).is_none());

@@ -92,7 +92,9 @@ pub enum RemoteError {
         user: String,
     },
     /// sshd does not take passwords for this login.
-    #[error("{host}: sshd does not allow password authentication for {user} (only {methods}); install the key manually")]
+    #[error(
+        "{host}: sshd does not allow password authentication for {user} (only {methods}); install the key manually"
+    )]
     PasswordNotTaken {
         /// Host.
         host: String,
@@ -127,8 +129,10 @@ pub enum RemoteError {
         host: String,
     },
     /// sudo does not let the login become root.
-    #[error("{host}: sudo does not allow {user} to become root ({detail}); allow all commands for this user, or log in \
-     as root")]
+    #[error(
+        "{host}: sudo does not allow {user} to become root ({detail}); allow all commands for this user, or log in \
+     as root"
+    )]
     SudoRefused {
         /// Host.
         host: String,

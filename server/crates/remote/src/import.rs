@@ -171,7 +171,9 @@ impl ConsoleKey {
                     "RSA keys cannot be imported: use an SSH agent, or import an Ed25519 or ECDSA key",
                 ));
             }
-            KeypairData::Dsa(_) => return Err(refused("sshd no longer accepts DSA keys; generate an Ed25519 or ECDSA key")),
+            KeypairData::Dsa(_) => {
+                return Err(refused("sshd no longer accepts DSA keys; generate an Ed25519 or ECDSA key"));
+            }
             _ => return Err(refused("hardware-backed keys cannot be imported; use an SSH agent")),
         }
         let key = PrivateKey::new(data, comment).map_err(|error| refused(&error.to_string()))?;
@@ -236,7 +238,9 @@ mod tests {
         let (dir, pool) = pool().await;
         let (_, public) = made(&dir, "key", &["-t", "ed25519"], "");
         let broken = "-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n-----END OPENSSH PRIVATE KEY-----\n";
-        for (text, words) in [(public.as_str(), "not a private key"), ("", "not a private key"), (broken, "cannot read")] {
+        for (text, words) in
+            [(public.as_str(), "not a private key"), ("", "not a private key"), (broken, "cannot read")]
+        {
             let refused = pool.open_key(&text.into(), None, "x").await.err().expect("refused");
             assert!(matches!(refused, ImportError::Unreadable { .. }), "{refused:?}");
             assert!(refused.to_string().contains(words), "{refused}");

@@ -49,7 +49,8 @@ pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<V
     };
     let keys = parse_scan(&output);
     if keys.is_empty() {
-        let detail = format!("the port accepts connections, but no host key was received within {} s", deadline.as_secs());
+        let detail =
+            format!("the port accepts connections, but no host key was received within {} s", deadline.as_secs());
         return Err(RemoteError::NotSsh { host: address.into(), address: endpoint, detail });
     }
     Ok(keys)

@@ -193,7 +193,8 @@ impl Host {
         let (connection, mut far) = far;
         match copy_bidirectional(&mut near, &mut far).await {
             Ok((_, 0)) => {
-                let said = connection.0.logged("open failed").unwrap_or_else(|| "connection closed without a response".into());
+                let said =
+                    connection.0.logged("open failed").unwrap_or_else(|| "connection closed without a response".into());
                 state.set_problem(Some(format!("{}: {to}: {said}", self.name())));
             }
             _ => state.set_problem(None),

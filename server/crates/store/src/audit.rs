@@ -161,10 +161,9 @@ impl Tx {
                     action: "audit.chain".into(),
                     object: format!("entries up to {last}"),
                     outcome: AuditOutcome::Ok,
-                    detail:
-                        "An earlier release wrote these entries without hashes; changes made before now cannot \
+                    detail: "An earlier release wrote these entries without hashes; changes made before now cannot \
                          be detected"
-                            .into(),
+                        .into(),
                 };
                 Ok(self.append_audit(&told, &before).await?.hash)
             }

@@ -91,6 +91,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn delete_codes_of(&mut self, user: &UserId) -> Result<u64> {
-        self.execute(sqlx::query("DELETE FROM codes WHERE user = ?").bind(user.as_str()), "deleting one-time codes").await
+        self.execute(sqlx::query("DELETE FROM codes WHERE user = ?").bind(user.as_str()), "deleting one-time codes")
+            .await
     }
 }

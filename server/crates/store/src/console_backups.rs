@@ -144,7 +144,8 @@ impl Tx {
                 .bind(ended.sha256.as_str())
                 .bind(ended.problem.as_str())
                 .bind(ended.id.as_str());
-        self.change(query, "completing a console backup", || StoreError::not_found("console backup", &ended.id)).await?;
+        self.change(query, "completing a console backup", || StoreError::not_found("console backup", &ended.id))
+            .await?;
         let query = sqlx::query(
             "DELETE FROM console_backups WHERE id IN (SELECT id FROM (
                  SELECT id, ROW_NUMBER() OVER (PARTITION BY state ORDER BY at DESC, rowid DESC) AS nth

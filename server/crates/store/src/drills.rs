@@ -166,7 +166,8 @@ impl Tx {
         .bind(ended.left)
         .bind(ended.cancelled)
         .bind(ended.id.as_str());
-        self.change(query, "completing a restore drill", || StoreError::not_found("running restore drill", &ended.id)).await
+        self.change(query, "completing a restore drill", || StoreError::not_found("running restore drill", &ended.id))
+            .await
     }
 
     /// Records that an interrupted drill is started again.
@@ -184,6 +185,9 @@ impl Tx {
     /// `NotFound`.
     pub async fn drill_left_nothing(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET left_there = 0 WHERE id = ?").bind(id.as_str());
-        self.change(query, "recording the leftover files of a restore drill", || StoreError::not_found("restore drill", id)).await
+        self.change(query, "recording the leftover files of a restore drill", || {
+            StoreError::not_found("restore drill", id)
+        })
+        .await
     }
 }

@@ -86,10 +86,8 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn host_names(&self) -> Result<Vec<(HostId, String)>> {
-        let rows = self
-            .reader()
-            .all(sqlx::query("SELECT id, name FROM hosts ORDER BY name"), "reading host names")
-            .await?;
+        let rows =
+            self.reader().all(sqlx::query("SELECT id, name FROM hosts ORDER BY name"), "reading host names").await?;
         rows.iter().map(|row| Ok((row.parsed("id")?, row.cell("name")?))).collect()
     }
 

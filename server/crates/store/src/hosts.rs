@@ -254,8 +254,10 @@ impl Tx {
             return Err(StoreError::Claimed { by, what: format!("host {}", host.name) });
         }
         if host.cluster.is_some() {
-            let what =
-                format!("{} runs a cluster member; remove the member, or remove the cluster from the console first", host.name);
+            let what = format!(
+                "{} runs a cluster member; remove the member, or remove the cluster from the console first",
+                host.name
+            );
             return Err(StoreError::Conflict { field: "", what });
         }
         if let Some(what) = jump::needed(&self.hosts().await?, &host) {

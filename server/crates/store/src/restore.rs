@@ -130,8 +130,7 @@ impl Drop for Staged {
 }
 
 fn later() -> StoreError {
-    let what =
-        "The backup was created by a later release of Quorate. Restore it with that release or a later one";
+    let what = "The backup was created by a later release of Quorate. Restore it with that release or a later one";
     StoreError::Copy { what: what.into() }
 }
 
@@ -154,7 +153,8 @@ async fn stamp_unless_stamped(copy: &sqlx::SqlitePool, now: Timestamp) -> Result
 fn refuse(data_dir: &Path, key: Option<&MasterKey>, replace: bool) -> Result<()> {
     let conflict = |there: &str| {
         let dir = data_dir.display();
-        let what = format!("{dir} already contains {there}; restore into another --data-dir, or move it aside with --replace");
+        let what =
+            format!("{dir} already contains {there}; restore into another --data-dir, or move it aside with --replace");
         Err(StoreError::Conflict { field: "data_dir", what })
     };
     if replace {

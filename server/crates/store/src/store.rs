@@ -108,7 +108,8 @@ impl Store {
     /// # Errors
     /// `Busy` when the turn does not come within 10 s; `Driver`.
     pub async fn begin(&self) -> Result<Tx> {
-        let conn = self.0.writer.acquire().await.map_err(|error| StoreError::driver("beginning a transaction", error))?;
+        let conn =
+            self.0.writer.acquire().await.map_err(|error| StoreError::driver("beginning a transaction", error))?;
         Tx::begin(conn, Arc::clone(&self.0.sealer)).await
     }
 

@@ -187,7 +187,8 @@ impl Tx {
         }
         let query = sqlx::query("DELETE FROM snapshots WHERE vault = ?").bind(id.as_str());
         self.execute(query, "deleting failed snapshot records").await?;
-        self.execute(sqlx::query("DELETE FROM vaults WHERE id = ?").bind(id.as_str()), "removing backup storage").await?;
+        self.execute(sqlx::query("DELETE FROM vaults WHERE id = ?").bind(id.as_str()), "removing backup storage")
+            .await?;
         for secret in [row.secret, row.identity].into_iter().flatten() {
             self.delete_secret(&secret).await?;
         }

@@ -163,8 +163,8 @@ fn judge(host: &str, said: &str, bytes: u64) -> Result<Arch, ThrowawayError> {
     if *systemd != "systemd" {
         return Err(unfit("systemd is not running; it is required to limit and stop the temporary etcd".into()));
     }
-    let arch =
-        Arch::from_uname(machine).ok_or_else(|| unfit(format!("etcd has no release for the {machine} architecture")))?;
+    let arch = Arch::from_uname(machine)
+        .ok_or_else(|| unfit(format!("etcd has no release for the {machine} architecture")))?;
     let whole = (bytes.saturating_mul(5) / 2).saturating_add(BESIDE);
     for (directory, free, needed) in [(BELOW, room, whole), ("/var/tmp", drop, bytes.saturating_add(BESIDE))] {
         if free < needed {
@@ -195,10 +195,7 @@ mod tests {
         assert_eq!(of(said("x86_64", enough, enough, "systemd")), Ok(Arch::Amd64));
         assert_eq!(of(said("aarch64", enough, enough, "systemd")), Ok(Arch::Arm64));
         let full = of(said("x86_64", enough - 4096, enough, "systemd")).expect_err("too little");
-        assert!(
-            full.contains("on lab1") && full.contains("538 MiB needed in /var/lib/quorate-host/drills"),
-            "{full}"
-        );
+        assert!(full.contains("on lab1") && full.contains("538 MiB needed in /var/lib/quorate-host/drills"), "{full}");
         assert!(of(said("x86_64", enough, database, "systemd")).is_err_and(|error| error.contains("/var/tmp")));
         assert!(of(said("riscv64", enough, enough, "systemd")).is_err_and(|error| error.contains("riscv64")));
         assert!(of(said("x86_64", enough, enough, "none")).is_err_and(|error| error.contains("systemd")));

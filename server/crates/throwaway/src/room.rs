@@ -65,8 +65,8 @@ impl Room {
     /// # Errors
     /// `NoRoom`, `Local`.
     pub fn holds(&self, needed: u64) -> Result<(), ThrowawayError> {
-        let disk =
-            statvfs(&self.path).map_err(|error| ThrowawayError::local("cannot check the free space in", &self.path)(error.into()))?;
+        let disk = statvfs(&self.path)
+            .map_err(|error| ThrowawayError::local("cannot check the free space in", &self.path)(error.into()))?;
         let free = disk.blocks_available().saturating_mul(disk.fragment_size());
         if needed <= free {
             return Ok(());

@@ -23,9 +23,7 @@ pub enum VaultError {
         what: String,
     },
     /// The access key is not known there, or its secret is another.
-    #[error(
-        "{place} rejected the access key: the key ID is unknown or the secret is wrong; enter both again"
-    )]
+    #[error("{place} rejected the access key: the key ID is unknown or the secret is wrong; enter both again")]
     Credentials {
         /// Where.
         place: String,
@@ -152,9 +150,10 @@ impl VaultError {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => {
                 Self::Full { place, detail: error.to_string() }
             }
-            ErrorKind::PermissionDenied => {
-                Self::Denied { place, what: format!("{doing}: permission denied; change the owner to the user that runs the console") }
-            }
+            ErrorKind::PermissionDenied => Self::Denied {
+                place,
+                what: format!("{doing}: permission denied; change the owner to the user that runs the console"),
+            },
             ErrorKind::ReadOnlyFilesystem => Self::Denied {
                 place,
                 what: format!(
@@ -162,7 +161,9 @@ impl VaultError {
                      file system read-write"
                 ),
             },
-            ErrorKind::NotFound => Self::Local { path: place, what: "not found; check that the disk is mounted".into() },
+            ErrorKind::NotFound => {
+                Self::Local { path: place, what: "not found; check that the disk is mounted".into() }
+            }
             _ => Self::Local { path: place, what: format!("cannot {doing} ({error}); check the disk") },
         }
     }

@@ -58,10 +58,14 @@ impl Folder {
     }
 
     fn private(&self) -> Result<(), VaultError> {
-        let meta = fs::metadata(&self.0).map_err(|error| VaultError::of_disk(&self.0, "access the directory", &error))?;
+        let meta =
+            fs::metadata(&self.0).map_err(|error| VaultError::of_disk(&self.0, "access the directory", &error))?;
         let path = self.0.display();
         if !meta.is_dir() {
-            return Err(VaultError::Setting { field: "directory", what: format!("{path} is not a directory; enter another path") });
+            return Err(VaultError::Setting {
+                field: "directory",
+                what: format!("{path} is not a directory; enter another path"),
+            });
         }
         if meta.mode() & 0o077 != 0 {
             let what = format!(

@@ -20,9 +20,7 @@ impl Vault {
     /// When the vault is not reached, not allowed or full.
     pub async fn mark(&self, vault: &VaultId) -> Result<(), VaultError> {
         let name = name(vault);
-        let text = format!(
-            "This file identifies Quorate backup storage {vault}. Do not delete it.\n"
-        );
+        let text = format!("This file identifies Quorate backup storage {vault}. Do not delete it.\n");
         match &self.place {
             Place::Local(folder) => self.blocking(folder, move |folder| folder.replace(&name, text.as_bytes())).await,
             Place::S3(bucket) => bucket.replace(&name, text.into_bytes()).await,

@@ -232,9 +232,7 @@ fn client(settings: &Settings<'_>, endpoint: &str, retries: usize, patience: Dur
     }
     builder.build().map_err(|error| VaultError::Setting {
         field: "endpoint",
-        what: format!(
-            "Cannot create an S3 client for this endpoint ({error}); enter a URL that starts with https://"
-        ),
+        what: format!("Cannot create an S3 client for this endpoint ({error}); enter a URL that starts with https://"),
     })
 }
 /// Whether the store said that a range lies behind the end. The text also names the object and how long it took, so that a bare

@@ -94,10 +94,7 @@ pub(crate) async fn open(name: &str, identity: &Identity, bytes: ByteStream) -> 
     let input = recognised(name, bytes).await?.map_err(io::Error::other).into_async_read();
     let decryptor = Decryptor::new_async_buffered(input).await.map_err(|error| match error {
         DecryptError::Io(error) => failed(error),
-        _ => VaultError::Corrupt {
-            name: name.to_owned(),
-            what: "the file has no valid age header".into(),
-        },
+        _ => VaultError::Corrupt { name: name.to_owned(), what: "the file has no valid age header".into() },
     })?;
     let reader =
         decryptor.decrypt_async(std::iter::once(identity as &dyn age::Identity)).map_err(|error| match error {

@@ -143,8 +143,10 @@ impl Vault {
     pub async fn writer(&self, name: &str, shape: Shape, expected: Option<u64>) -> Result<Writer, VaultError> {
         safe(name)?;
         if names::is_encrypted(name) != self.encrypts() {
-            let what = format!("The name {name} does not match the encryption setting; a name ends in .age only if the file is \
-             encrypted");
+            let what = format!(
+                "The name {name} does not match the encryption setting; a name ends in .age only if the file is \
+             encrypted"
+            );
             return Err(VaultError::Setting { field: "name", what });
         }
         let of = name.to_owned();
@@ -367,8 +369,7 @@ fn safe(name: &str) -> Result<(), VaultError> {
     if names::is_safe(name) {
         return Ok(());
     }
-    let what =
-        "File names in backup storage must start with a letter or digit, and contain only letters, digits, \
+    let what = "File names in backup storage must start with a letter or digit, and contain only letters, digits, \
          dots, dashes and underscores";
     Err(VaultError::Setting { field: "name", what: what.into() })
 }

@@ -87,8 +87,11 @@ pub(super) fn warning(vault: &Vault) -> String {
         );
     }
     match &vault.recipient {
-        Some(_) => "This storage is encrypted. Keep its age identity in a separate place: the console's copy is inside \
-         the encrypted backup.".into(),
+        Some(_) => {
+            "This storage is encrypted. Keep its age identity in a separate place: the console's copy is inside \
+         the encrypted backup."
+                .into()
+        }
         None => String::new(),
     }
 }

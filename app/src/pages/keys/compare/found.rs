@@ -69,7 +69,11 @@ impl Found {
     /// At which revisions.
     pub(super) fn at(&self) -> String {
         let revision = |revision: Option<Wide>| format::count(revision.unwrap_or_default().0);
-        format!("source at rev {}, target at rev {}", revision(self.query.revision), revision(self.query.other_revision))
+        format!(
+            "source at rev {}, target at rev {}",
+            revision(self.query.revision),
+            revision(self.query.other_revision)
+        )
     }
 }
 

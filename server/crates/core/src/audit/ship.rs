@@ -42,7 +42,11 @@ impl Audit {
                 let (audit, sink, sender) = &*state;
                 let mut pause = PAUSE.0;
                 while let Err(problem) = audit.ship(sink, sender).await {
-                    tracing::warn!(target = sink.target(), problem = problem.title, "cannot forward audit records; retrying");
+                    tracing::warn!(
+                        target = sink.target(),
+                        problem = problem.title,
+                        "cannot forward audit records; retrying"
+                    );
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(PAUSE.1);
                 }

@@ -129,7 +129,10 @@ impl Auth {
     pub async fn remove_own_second_factor(&self, actor: &Actor) -> Result<(), CoreError> {
         self.check_own(actor, "second_factor.remove").await?;
         if self.is_required(actor).await? {
-            let stays = Problem::new(ProblemKind::Conflict, "Two-factor authentication is required for your account and cannot be removed");
+            let stays = Problem::new(
+                ProblemKind::Conflict,
+                "Two-factor authentication is required for your account and cannot be removed",
+            );
             let how = "To switch devices, ask an admin to reset two-factor authentication. You then set it up again at \
              your next login.";
             return Err(stays.with_detail(how).into());
@@ -307,7 +310,9 @@ impl Auth {
     async fn check_own(&self, actor: &Actor, action: &str) -> Result<(), CoreError> {
         match actor.via {
             Via::Session => self.check_person(actor, action, &actor.name).await,
-            _ => Err(Problem::new(ProblemKind::Forbidden, "Account settings can only be changed in the browser").into()),
+            _ => {
+                Err(Problem::new(ProblemKind::Forbidden, "Account settings can only be changed in the browser").into())
+            }
         }
     }
 }

@@ -135,9 +135,7 @@ impl Auth {
             let draft = AuditDraft::of(&row.name, source, "session.login", &row.name).outcome(AuditOutcome::Failed);
             self.audit.record(draft.detail("password login is restricted to admins")).await?;
             let title = "Only admins can log in with a password";
-            return Err(Problem::new(ProblemKind::Forbidden, title)
-                .with_detail("Log in with single sign-on.")
-                .into());
+            return Err(Problem::new(ProblemKind::Forbidden, title).with_detail("Log in with single sign-on.").into());
         }
         let entered = self.entered(&row, ProvedBy::Password).await?;
         match entered {

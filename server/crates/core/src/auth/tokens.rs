@@ -220,7 +220,9 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn token_changed(&self, token: &str, then: &Actor) -> Result<Option<String>, CoreError> {
-        let Some(sent) = self.sent_token(token).await? else { return Ok(Some("The token no longer exists".to_owned())) };
+        let Some(sent) = self.sent_token(token).await? else {
+            return Ok(Some("The token no longer exists".to_owned()));
+        };
         if let Some(dead) = sent.dead {
             return Ok(Some(dead.problem(&sent.token).title));
         }
@@ -269,7 +271,9 @@ impl Auth {
         let owner = self.store.user(other.unwrap_or(&actor.user)).await?;
         let owner = owner.ok_or_else(|| Problem::field("owner", "The token's owner must be an existing user"))?;
         let wrong = match other {
-            Some(_) if owner.kind == UserKind::Person => "You cannot create a token for another person; choose a service account",
+            Some(_) if owner.kind == UserKind::Person => {
+                "You cannot create a token for another person; choose a service account"
+            }
             Some(_) if owner.state != UserState::Active => "This service account is disabled; enable it first",
             _ => return Ok(owner),
         };
@@ -287,7 +291,10 @@ impl Auth {
         let now = self.clock.now();
         let expires_at = expires.end(now).map_err(|why| Problem::field("expires", why))?;
         if let Some(most) = maker.actor.ends_at().filter(|most| expires_at.is_none_or(|end| end > *most)) {
-            let why = format!("The new token must not outlive the token that creates it, which expires on {}", most.to_utc_text());
+            let why = format!(
+                "The new token must not outlive the token that creates it, which expires on {}",
+                most.to_utc_text()
+            );
             return Err(Problem::field("expires", why).into());
         }
         let rights = self.rights_of(&owner).await?;
@@ -296,7 +303,10 @@ impl Auth {
         let most = Rights { token: Some(scope), ..rights }.most().min(maker.most);
         if role > most {
             let there = if clusters.is_empty() { "" } else { " in these clusters" };
-            let why = format!("The highest role of {}{there} is {most}; a token's role cannot exceed its owner's", owner.name);
+            let why = format!(
+                "The highest role of {}{there} is {most}; a token's role cannot exceed its owner's",
+                owner.name
+            );
             return Err(Problem::field("role", why).into());
         }
         let person =
@@ -332,7 +342,8 @@ impl Auth {
     /// The names of the clusters that a token will be for; its owner, who has `rights`, has to see them.
     async fn names_of(&self, clusters: &[ClusterId], rights: &Rights) -> Result<Vec<String>, CoreError> {
         if clusters.len() > CLUSTERS_MAX {
-            let why = format!("A token can be limited to at most {CLUSTERS_MAX} clusters; select none to allow all clusters");
+            let why =
+                format!("A token can be limited to at most {CLUSTERS_MAX} clusters; select none to allow all clusters");
             return Err(Problem::field("clusters", why).into());
         }
         let (mut names, mut wrong) = (Vec::new(), Vec::new());

@@ -85,8 +85,7 @@ impl Auth {
     ) -> Result<OneTimeCode, CoreError> {
         check_user_name(name).map_err(|why| Problem::field("name", why))?;
         if !self.password_opens(role).await? {
-            let why =
-                "Only admins can log in with a password; other users log in with single sign-on and need no \
+            let why = "Only admins can log in with a password; other users log in with single sign-on and need no \
                  invitation";
             return Err(Problem::field("role", why).into());
         }
@@ -147,8 +146,7 @@ impl Auth {
         }
         if !self.password_opens(row.role).await? {
             let title = format!("Cannot reset the password of {}: only admins can log in with a password", row.name);
-            let how =
-                "Other users log in with single sign-on. If the provider uses the same user name, delete this \
+            let how = "Other users log in with single sign-on. If the provider uses the same user name, delete this \
                  account first.";
             return Err(Problem::new(ProblemKind::Conflict, title).with_detail(how).into());
         }

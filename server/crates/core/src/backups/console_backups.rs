@@ -115,8 +115,11 @@ impl Backups {
     pub async fn back_up_console_by_cli(&self, vault: &str) -> Result<ConsoleBackup, CoreError> {
         let all = self.store.vaults().await?;
         let names: Vec<&str> = all.iter().map(|row| row.vault.name.as_str()).collect();
-        let there =
-            if names.is_empty() { "no backup storage is configured".to_owned() } else { format!("available: {}", names.join(", ")) };
+        let there = if names.is_empty() {
+            "no backup storage is configured".to_owned()
+        } else {
+            format!("available: {}", names.join(", "))
+        };
         let found = all.iter().find(|row| row.vault.name.eq_ignore_ascii_case(vault)).cloned();
         let vault = found.ok_or_else(|| {
             CoreError::from(Problem::field("vault", format!("Backup storage {vault} not found")).with_detail(there))
@@ -238,7 +241,8 @@ impl Backups {
         let bytes = ReaderStream::with_capacity(file, 256 * 1024).map_err(|error| error.to_string());
         let written = place.put(&backup.name, Shape::Other, Some(copy.bytes), bytes).await.map_err(vault_problem)?;
         if written.sha256 != copy.sha256 {
-            let what = "checksum mismatch during the upload to backup storage; check this machine's disk and memory".to_owned();
+            let what = "checksum mismatch during the upload to backup storage; check this machine's disk and memory"
+                .to_owned();
             return Err(vault_problem(VaultError::Corrupt { name: backup.name.clone(), what }));
         }
         if !place.encrypts() || place.can_decrypt() {
@@ -254,7 +258,11 @@ impl Backups {
     async fn drop_leftover(&self, backup: &ConsoleBackup, vault: &VaultRow) {
         let dropped = async { delete(&self.place(vault).await?, &backup.name).await };
         if let Err(error) = dropped.await {
-            tracing::warn!(copy = backup.name, error = chain(&error), "cannot delete the files of a failed console backup");
+            tracing::warn!(
+                copy = backup.name,
+                error = chain(&error),
+                "cannot delete the files of a failed console backup"
+            );
         }
     }
 
@@ -277,11 +285,7 @@ impl Backups {
             Ok::<_, CoreError>(())
         };
         if let Err(error) = dropped.await {
-            tracing::warn!(
-                vault = vault.vault.name,
-                error = chain(&error),
-                "cannot delete old console backups"
-            );
+            tracing::warn!(vault = vault.vault.name, error = chain(&error), "cannot delete old console backups");
         }
     }
 

@@ -213,7 +213,10 @@ impl Backups {
                 return Err(CoreError::conflict(format!("{} is still in progress; cancel it first", row.name)));
             }
             Some(_) if draft.is_none() && !deleting => {
-                return Err(CoreError::conflict(format!("{} was verified again after its deletion was interrupted", row.name)));
+                return Err(CoreError::conflict(format!(
+                    "{} was verified again after its deletion was interrupted",
+                    row.name
+                )));
             }
             Some(_) => {}
         }

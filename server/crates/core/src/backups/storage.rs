@@ -106,10 +106,7 @@ impl Backups {
                 .into());
         }
         if !same_place(&old.vault.place, &vault.place) && !self.store.console_backups_in(id).await?.is_empty() {
-            let title = format!(
-                "Cannot change the location of {}: it contains console backups",
-                old.vault.name
-            );
+            let title = format!("Cannot change the location of {}: it contains console backups", old.vault.name);
             return Err(Problem::new(ProblemKind::Conflict, title)
                 .with_detail("Add backup storage for the new location, and use it for future console backups.")
                 .into());
@@ -223,9 +220,12 @@ impl Backups {
 
     /// The vault that is used where nobody names one: the oldest.
     pub(crate) async fn default_vault(&self) -> Result<VaultRow, CoreError> {
-        self.store.vaults().await?.into_iter().next().ok_or_else(|| {
-            Problem::field("vault", "No backup storage is configured: add backup storage first").into()
-        })
+        self.store
+            .vaults()
+            .await?
+            .into_iter()
+            .next()
+            .ok_or_else(|| Problem::field("vault", "No backup storage is configured: add backup storage first").into())
     }
 
     /// Where an operation saves what there is before it changes it: the oldest vault with which nothing is wrong. One that is gone stays the

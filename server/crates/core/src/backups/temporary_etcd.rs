@@ -129,7 +129,9 @@ impl Backups {
         match sweep(&self.rooms()).await {
             Ok(0) => {}
             Ok(left) => tracing::info!(left, "removed temporary etcd instances left by the previous run"),
-            Err(error) => tracing::warn!(error = %error, "cannot remove temporary etcd instances left by the previous run"),
+            Err(error) => {
+                tracing::warn!(error = %error, "cannot remove temporary etcd instances left by the previous run")
+            }
         }
     }
 

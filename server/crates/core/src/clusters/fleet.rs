@@ -150,7 +150,9 @@ impl Clusters {
         tokio::spawn(async move {
             match service.store.notes_of(&id).await {
                 Ok(notes) => service.show_notes(&id, notes),
-                Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "cannot read the labels and maintenance window of a cluster"),
+                Err(error) => {
+                    tracing::warn!(cluster = %id, error = chain(&error), "cannot read the labels and maintenance window of a cluster")
+                }
             }
         });
     }

@@ -68,7 +68,9 @@ impl Clusters {
         let record = self.record_of(id).await?;
         let draft = AuditDraft::by(permit.actor(), "maintenance.end", &record.name);
         if !self.end_if(id, draft, |_| true).await? {
-            return Err(Problem::new(ProblemKind::NotFound, format!("{} has no maintenance window", record.name)).into());
+            return Err(
+                Problem::new(ProblemKind::NotFound, format!("{} has no maintenance window", record.name)).into()
+            );
         }
         Ok(())
     }
@@ -120,8 +122,10 @@ impl Clusters {
 
 /// Why somebody else has to wait.
 fn kept_off(name: &str, by: &Maintenance) -> Problem {
-    let title = format!("{} has a maintenance window on {name} until {}: {}", by.actor, by.until.to_utc_text(), by.reason);
-    Problem::new(ProblemKind::Conflict, title)
-        .with_detail("Wait, contact that user, or end the maintenance window on the cluster page. Ending it is recorded in \
-         the audit log.")
+    let title =
+        format!("{} has a maintenance window on {name} until {}: {}", by.actor, by.until.to_utc_text(), by.reason);
+    Problem::new(ProblemKind::Conflict, title).with_detail(
+        "Wait, contact that user, or end the maintenance window on the cluster page. Ending it is recorded in \
+         the audit log.",
+    )
 }

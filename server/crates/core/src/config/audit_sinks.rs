@@ -92,7 +92,9 @@ impl FromStr for WebhookUrl {
 
     fn from_str(text: &str) -> Result<Self, String> {
         // What was written is not repeated: a path can be a secret.
-        let wrong = || "The webhook must be an https:// URL without credentials (http:// is allowed only for localhost)".to_owned();
+        let wrong = || {
+            "The webhook must be an https:// URL without credentials (http:// is allowed only for localhost)".to_owned()
+        };
         let url: Url = text.parse().map_err(|_| wrong())?;
         let here = match url.host() {
             Some(Host::Ipv4(address)) => address.is_loopback(),

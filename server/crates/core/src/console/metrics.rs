@@ -97,7 +97,9 @@ pub(crate) fn job_metrics(last_runs: &BTreeMap<String, LastRun>) -> String {
     each("quorate_job_last_run_timestamp_seconds", "When a background job last finished.", |run| {
         run.ended.0 as f64 / 1000.0
     });
-    each("quorate_job_last_run_success", "Whether the last run of the background job succeeded.", |run| flag(run.succeeded));
+    each("quorate_job_last_run_success", "Whether the last run of the background job succeeded.", |run| {
+        flag(run.succeeded)
+    });
     text.finish()
 }
 
@@ -134,7 +136,9 @@ fn health(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
         text.family(name, help);
         all.iter().for_each(|told| text.line(name, &[("cluster", &told.view.name)], value(told.view)));
     };
-    each("quorate_cluster_has_leader", "Whether a majority of voting members agree on a leader.", &|v| flag(v.leader.is_some()));
+    each("quorate_cluster_has_leader", "Whether a majority of voting members agree on a leader.", &|v| {
+        flag(v.leader.is_some())
+    });
     each("quorate_cluster_has_quorum", "Whether the cluster has quorum and can accept writes.", &|v| {
         flag(v.known() && v.tolerance.has_quorum())
     });
@@ -147,9 +151,11 @@ fn health(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
     each("quorate_cluster_alarms", "Number of active etcd alarms.", &|v| v.alarms.len() as f64);
     let help = "Number of hosts excluded by a quorum recovery and not yet fenced, which may serve stale data.";
     each("quorate_cluster_unfenced_hosts", help, &|v| v.unfenced.len() as f64);
-    each("quorate_cluster_maintenance", "Whether a maintenance window is active and silences the cluster's alarms.", &|v| {
-        flag(v.silenced(now))
-    });
+    each(
+        "quorate_cluster_maintenance",
+        "Whether a maintenance window is active and silences the cluster's alarms.",
+        &|v| flag(v.silenced(now)),
+    );
     each("quorate_cluster_view_age_seconds", "Age of the latest cluster status.", &|v| seconds(now.since(v.taken_at)));
     text.family("quorate_cluster_health", "Cluster health: 1 for the current level, 0 for the others.");
     for told in all {
@@ -159,7 +165,10 @@ fn health(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
             text.line("quorate_cluster_health", &labels, flag(is == of));
         }
     }
-    text.family("quorate_cluster_operations_unfinished", "Number of running, waiting or paused operations on the cluster.");
+    text.family(
+        "quorate_cluster_operations_unfinished",
+        "Number of running, waiting or paused operations on the cluster.",
+    );
     for told in all {
         let labels = [("cluster", told.view.name.as_str())];
         text.line("quorate_cluster_operations_unfinished", &labels, told.operations as f64);
@@ -210,7 +219,9 @@ fn backups(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
         }
     };
     let age = |at: Option<Timestamp>| at.map(|at| seconds(now.since(at)));
-    each("quorate_cluster_backup_age_seconds", "Time since the latest successful snapshot started.", &|b| age(b.last_good));
+    each("quorate_cluster_backup_age_seconds", "Time since the latest successful snapshot started.", &|b| {
+        age(b.last_good)
+    });
     each("quorate_cluster_backup_missing", "Whether the cluster has no successful snapshot.", &|b| {
         Some(flag(b.last_good.is_none()))
     });
@@ -220,7 +231,11 @@ fn backups(text: &mut Text, all: &[Told<'_>], now: Timestamp) {
     each("quorate_cluster_backup_failed", "Whether the latest snapshot failed.", &|b| {
         Some(flag(!b.problem.is_empty()))
     });
-    each("quorate_cluster_drill_age_seconds", "Time since the latest successful restore drill.", &|b| age(b.last_drill));
+    each(
+        "quorate_cluster_drill_age_seconds",
+        "Time since the latest successful restore drill.",
+        &|b| age(b.last_drill),
+    );
     each("quorate_cluster_drill_overdue", "Whether a restore drill is overdue.", &|b| {
         Some(flag(b.drill_overdue_since.is_some()))
     });

@@ -61,7 +61,9 @@ impl Console {
             match self.lay_to_rest(&mut tx, &row, stamp.at).await {
                 Ok(()) => operations.push((row.id, row.title)),
                 // The engine does not work on what it cannot read.
-                Err(error) => tracing::error!(operation = %row.id, error = chain(&error), "cannot read the operation log"),
+                Err(error) => {
+                    tracing::error!(operation = %row.id, error = chain(&error), "cannot read the operation log")
+                }
             }
         }
         void_all(&mut tx, None, RESTORED_SINCE, now).await?;

@@ -93,9 +93,12 @@ impl Hosts {
         hosts.retain(|host| trusted_by(host, id));
         let count = counted(hosts.len() as u64, "host");
         if !hosts.is_empty() && !distrust {
-            let title =
-                format!("{} trusted through {}; set `distrust` to remove it anyway, and {count} must then be trusted \
-                 again", are(&hosts), row.name);
+            let title = format!(
+                "{} trusted through {}; set `distrust` to remove it anyway, and {count} must then be trusted \
+                 again",
+                are(&hosts),
+                row.name
+            );
             return Err(CoreError::conflict(title));
         }
         if let Some(host) = hosts.iter().find(|host| host.operation.is_some()) {

@@ -22,8 +22,9 @@ impl Hosts {
         self.no_drill_runs_on(host, name).await?;
         let planned = |schedule: &Schedule| schedule.given.drill_host.as_ref() == Some(host);
         if self.store.schedules().await?.iter().any(planned) {
-            let title =
-                format!("A snapshot schedule runs its restore drills on {name}: choose another host in the schedule first");
+            let title = format!(
+                "A snapshot schedule runs its restore drills on {name}: choose another host in the schedule first"
+            );
             return Err(CoreError::conflict(title));
         }
         Ok(())

@@ -101,7 +101,9 @@ impl Hosts {
             return Err(Problem::field("set", "Specify labels to set or label keys to remove").into());
         }
         if let Some(label) = drop.iter().find(|key| key.contains('=')) {
-            return Err(Problem::field("drop", format!("“{label}” includes a value; specify only the label key")).into());
+            return Err(
+                Problem::field("drop", format!("“{label}” includes a value; specify only the label key")).into()
+            );
         }
         let mut changes = Vec::new();
         for host in self.wanted_hosts(permit.actor(), wanted).await? {

@@ -73,7 +73,8 @@ impl Hosts {
         let mut hosts = Vec::new();
         for row in rows {
             let naming = known.naming(&row.address, row.port).await;
-            let naming = naming.map_err(|error| CoreError::caused("cannot search the pasted known_hosts lines", error))?;
+            let naming =
+                naming.map_err(|error| CoreError::caused("cannot search the pasted known_hosts lines", error))?;
             let of =
                 |marker: Marker| naming.iter().filter(move |line| line.marker == marker).map(|line| line.key.clone());
             let by = actor.label();

@@ -220,7 +220,8 @@ impl Hosts {
             Trust::Trusted { keys, .. } => keys,
         };
         if offered.is_empty() {
-            let message = "The host has not offered any host keys; check that it is reachable, then fetch its host keys";
+            let message =
+                "The host has not offered any host keys; check that it is reachable, then fetch its host keys";
             return Err(Problem::field("fingerprints", message).into());
         }
         let keys: Vec<HostKey> = offered.iter().filter(|k| fingerprints.contains(&k.fingerprint)).cloned().collect();

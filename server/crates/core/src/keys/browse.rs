@@ -55,8 +55,11 @@ impl Keys {
             // A small cluster's is there in a moment; a page in the other order would only be thrown away.
             keeper.built(SOON).await;
         }
-        let narrowed =
-            if visible.is_all() { "" } else { "Only keys that both you and the console's etcd user can access are listed." };
+        let narrowed = if visible.is_all() {
+            ""
+        } else {
+            "Only keys that both you and the console's etcd user can access are listed."
+        };
         let (wanted, seen, from) = (query.clone(), visible.clone(), keeper.clone());
         let (found, index) = unhurried(move || (from.read(|index| index.page(&wanted, &seen)), from.state())).await?;
         if let Some((entries, next, keys)) = found {

@@ -231,11 +231,7 @@ pub(crate) fn key_problem(error: EtcdError) -> CoreError {
     let said = error.to_string();
     let problem = |kind, title: &str, detail: &str| Problem::new(kind, title).with_detail(detail);
     let problem = if error.is_compacted() {
-        problem(
-            Conflict,
-            "The required revision has been compacted",
-            "View the current value or a newer revision.",
-        )
+        problem(Conflict, "The required revision has been compacted", "View the current value or a newer revision.")
     } else if error.is_out_of_space() {
         problem(
             Conflict,

@@ -169,8 +169,7 @@ impl Keys {
         }
         let settings = self.key_settings_of(cluster).await?;
         if settings.masks(key.as_bytes()) && !settings.masks(name.as_bytes()) {
-            let why =
-                "The value is masked, but would not be masked under this name: choose a name under a masked \
+            let why = "The value is masked, but would not be masked under this name: choose a name under a masked \
                  prefix";
             return Err(Problem::field("to", why).into());
         }
@@ -254,8 +253,7 @@ fn move_of(actor: &Actor, cluster: &ClusterId, pair: Pair, name: &Key, keep: boo
     if !keep {
         writes.push(Write::Delete { key: pair.key.clone() });
     }
-    let note =
-        if keep { "" } else { "Undo restores the old key but does not delete the new key." };
+    let note = if keep { "" } else { "Undo restores the old key but does not delete the new key." };
     Edit {
         actor: actor.clone(),
         cluster: cluster.clone(),
@@ -298,7 +296,9 @@ fn place(bad: &base64::DecodeError) -> String {
     match bad {
         base64::DecodeError::InvalidByte(at, _) => format!("invalid character at offset {at}"),
         base64::DecodeError::InvalidLastSymbol(at, _) => format!("the input is truncated at offset {at}"),
-        base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => "the input is truncated".to_owned(),
+        base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => {
+            "the input is truncated".to_owned()
+        }
     }
 }
 

@@ -179,8 +179,10 @@ impl Keys {
         }
         let title = format!("The key files of this cluster would exceed the limit of {} MiB", most >> 20);
         Err(Problem::new(ProblemKind::Conflict, title)
-            .with_detail("Files saved by operations are kept until they expire. Delete the files that you no longer need, \
-             then retry.")
+            .with_detail(
+                "Files saved by operations are kept until they expire. Delete the files that you no longer need, \
+             then retry.",
+            )
             .into())
     }
 
@@ -199,6 +201,7 @@ impl Keys {
     /// The storage failed, or the part is not what was kept.
     pub(crate) async fn records(&self, id: &KeyFileId, number: u32) -> Result<Vec<Record>, CoreError> {
         let part = self.store.key_file_part(id, number).await?;
-        bulk::records_of(part.expose_secret()).map_err(|error| CoreError::caused("cannot read a stored key file", error))
+        bulk::records_of(part.expose_secret())
+            .map_err(|error| CoreError::caused("cannot read a stored key file", error))
     }
 }

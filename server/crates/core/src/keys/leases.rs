@@ -138,7 +138,8 @@ impl Keys {
         let (kept, told) = self.keep_attached(actor, cluster, &lease, draft()).await?;
         // Keeping them takes its time, and whoever uses the lease may have hung more on it.
         if self.read_lease(cluster, id).await?.is_some_and(|now| other_keys(&lease, now)) {
-            let title = format!("The keys attached to lease {id} have changed: review them, then revoke the lease again");
+            let title =
+                format!("The keys attached to lease {id} have changed: review them, then revoke the lease again");
             self.audit.record(draft().detail(&title).outcome(AuditOutcome::Failed)).await?;
             return self.revoked_nothing(kept, CoreError::conflict(title)).await;
         }
@@ -214,7 +215,12 @@ fn other_keys(seen: &LeaseReply, mut now: LeaseReply) -> bool {
 fn not_mine(actor: &Actor, action: Action, cluster: &ClusterId, lease: &LeaseReply) -> Option<String> {
     let foreign = lease.keys.iter().filter(|key| !may(actor, action, cluster, key)).count();
     let what = if action == Action::DeleteKeys { "delete" } else { "write" };
-    (foreign > 0).then(|| format!("Permission denied: you cannot {what} {foreign} of the {} keys attached to this lease", lease.keys.len()))
+    (foreign > 0).then(|| {
+        format!(
+            "Permission denied: you cannot {what} {foreign} of the {} keys attached to this lease",
+            lease.keys.len()
+        )
+    })
 }
 
 /// etcd gives the ids of all leases at once, in no order, and nothing else of them: each is asked for by itself.

@@ -212,7 +212,10 @@ mod tests {
         assert!(behind(&all).is_empty());
         let (agree, words) = verdict(&all);
         assert_eq!(agree, Some(true));
-        assert_eq!(words, "All 2 members that responded have the same value, written at revision 4. No response from c.");
+        assert_eq!(
+            words,
+            "All 2 members that responded have the same value, written at revision 4. No response from c."
+        );
     }
 
     #[test]

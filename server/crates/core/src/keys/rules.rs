@@ -163,8 +163,7 @@ async fn check_rules(tx: &mut Tx, rules: &[KeyRule]) -> Result<Result<(), Proble
         if let Some(cluster) = &rule.cluster
             && tx.cluster(cluster).await?.is_none()
         {
-            let message =
-                format!("Cluster {cluster} not found: choose another cluster or remove the rule");
+            let message = format!("Cluster {cluster} not found: choose another cluster or remove the rule");
             wrong.push(FieldError { field: format!("rules.{at}.cluster"), message });
         }
     }

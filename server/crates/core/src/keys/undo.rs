@@ -112,7 +112,9 @@ impl Keys {
         let client = self.key_client(cluster).await?;
         Ok(match client.member().lease(lease, false, ANSWER).await {
             Ok(lives) if lives.ttl > 0 => (PutLease::Of(lease), ""),
-            Ok(_) => (PutLease::None, "The key's previous lease has expired or was revoked, so the key now has no lease."),
+            Ok(_) => {
+                (PutLease::None, "The key's previous lease has expired or was revoked, so the key now has no lease.")
+            }
             // It has keys that are not the console's user's.
             Err(error) if error.is_denied() => (
                 PutLease::None,

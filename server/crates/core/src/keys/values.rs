@@ -221,7 +221,9 @@ pub(super) fn missing(key: &Key, at: Option<Wide>) -> CoreError {
 
 pub(super) fn masked_problem() -> CoreError {
     Problem::new(ProblemKind::Forbidden, "The value of this key is masked")
-        .with_detail("Reveal the value on the key's page, or set the `reveal` parameter. This is recorded in the audit log.")
+        .with_detail(
+            "Reveal the value on the key's page, or set the `reveal` parameter. This is recorded in the audit log.",
+        )
         .into()
 }
 

@@ -131,7 +131,11 @@ fn quorum(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<NewEven
             push(happened, ClusterEventKind::QuorumLost, format!("No quorum: {}", next.reachable_text()));
         }
         (Some(_), None) => {
-            push(happened, ClusterEventKind::QuorumBack, format!("Quorum restored: {} of {} voters", t.healthy, t.voters));
+            push(
+                happened,
+                ClusterEventKind::QuorumBack,
+                format!("Quorum restored: {} of {} voters", t.healthy, t.voters),
+            );
         }
         _ => {}
     }

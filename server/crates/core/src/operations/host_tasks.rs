@@ -157,7 +157,10 @@ impl Operations {
         let task = task.filter(mine);
         let task = task.ok_or_else(|| CoreError::not_found("task", id))?;
         if let Some(by) = &row.operation {
-            return Err(CoreError::conflict(format!("Operation {by} is in progress on {}; wait for it to finish", row.name)));
+            return Err(CoreError::conflict(format!(
+                "Operation {by} is in progress on {}; wait for it to finish",
+                row.name
+            )));
         }
         self.drop_task(&task, AuditDraft::by(permit.actor(), "host_task.forget", &row.name)).await
     }

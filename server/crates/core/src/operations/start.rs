@@ -157,7 +157,10 @@ impl Operations {
                 if let Some(cluster) = plan.cluster.as_ref().filter(|_| covered(plan))
                     && tx.notes_of(cluster).await?.two_persons
                 {
-                    let title = format!("The two-person rule is now enabled for {}; plan the operation again", plan.cluster_name);
+                    let title = format!(
+                        "The two-person rule is now enabled for {}; plan the operation again",
+                        plan.cluster_name
+                    );
                     return Err(CoreError::conflict(title));
                 }
                 None

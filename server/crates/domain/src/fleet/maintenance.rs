@@ -79,7 +79,12 @@ impl NewMaintenance {
         if self.until <= from {
             say("until", "The end must be in the future and after the start".into());
         } else if self.until > from.plus_millis(LONGEST_DAYS * DAY) {
-            say("until", format!("A maintenance window can last at most {LONGEST_DAYS} days; set another one if you need more time"));
+            say(
+                "until",
+                format!(
+                    "A maintenance window can last at most {LONGEST_DAYS} days; set another one if you need more time"
+                ),
+            );
         }
         if from > now.plus_millis(AHEAD_DAYS * DAY) {
             say("from", format!("The start can be at most {AHEAD_DAYS} days in the future"));

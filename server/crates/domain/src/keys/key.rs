@@ -142,7 +142,9 @@ impl<'de> Deserialize<'de> for Key {
 #[cfg(feature = "openapi")]
 impl utoipa::PartialSchema for Key {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
-        crate::wide::string_schema("Bytes encoded as text: UTF-8 unchanged, `\\\\` for a backslash, `\\xNN` for any other byte.")
+        crate::wide::string_schema(
+            "Bytes encoded as text: UTF-8 unchanged, `\\\\` for a backslash, `\\xNN` for any other byte.",
+        )
     }
 }
 #[cfg(feature = "openapi")]

@@ -51,8 +51,10 @@ fn brought(facts: &HostFacts, push: bool) -> Said {
         (Some((what, _)), _) => (Verdict::Fail, format!("{what} is missing"), advice.into()),
         (None, Some(version)) if facts.etcd.packaged => (
             Verdict::Warn,
-            format!("replaces packaged etcd {version}; the next package upgrade will overwrite the binaries and \
-             restart etcd"),
+            format!(
+                "replaces packaged etcd {version}; the next package upgrade will overwrite the binaries and \
+             restart etcd"
+            ),
             "Install etcd with the package manager, or remove the package first".into(),
         ),
         (None, Some(version)) => (Verdict::Pass, format!("replaces {version}; a rollback restores it"), String::new()),
@@ -74,11 +76,17 @@ fn packaged(packages: Option<&Packages>, wanted: Version) -> Said {
             offered => format!("{manager} has {}, not {wanted}", offered.join(", ")),
         };
         let refresh = packages.manager.refresh();
-        return failed(answer, format!("Run {refresh} on the host if this version should be available, or select another version or source"));
+        return failed(
+            answer,
+            format!(
+                "Run {refresh} on the host if this version should be available, or select another version or source"
+            ),
+        );
     };
     let other = |pin: &&Pinned| pin.installed.as_ref().is_some_and(|version| *version != pin.version);
     if let Some(Pinned { name, installed: Some(version), .. }) = pins.iter().find(other) {
-        let advice = format!("Remove the package first: {manager} remove {name} (do not purge it: that deletes /var/lib/etcd)");
+        let advice =
+            format!("Remove the package first: {manager} remove {name} (do not purge it: that deletes /var/lib/etcd)");
         return failed(format!("{name} {version} is installed"), advice);
     }
     let names: Vec<String> = pins.iter().map(|pin| format!("{} {}", pin.name, pin.version)).collect();
@@ -88,7 +96,8 @@ fn packaged(packages: Option<&Packages>, wanted: Version) -> Said {
             Verdict::Warn,
             format!("{names}; {manager} cannot hold them at this version"),
             "Automatic updates would restart all members at once. Install the versionlock plugin, or exclude \
-             etcd from automatic updates".into(),
+             etcd from automatic updates"
+                .into(),
         ),
         (true, true) => (Verdict::Pass, format!("{names}, already installed"), String::new()),
         (true, false) => (Verdict::Pass, format!("{manager} will install {names}"), String::new()),
@@ -144,7 +153,10 @@ mod tests {
             apt(vec![package("etcd-server", None, versions), package("etcd-client", None, versions)])
         };
         assert_eq!(with(None).0, Verdict::Fail);
-        assert_eq!(with(Some(offers(&["3.4.23-4"]))), (Verdict::Fail, "apt has no package for etcd 3.5 or later".into()));
+        assert_eq!(
+            with(Some(offers(&["3.4.23-4"]))),
+            (Verdict::Fail, "apt has no package for etcd 3.5 or later".into())
+        );
         assert_eq!(with(Some(offers(&["3.5.30-2"]))), (Verdict::Fail, "apt has 3.5.30, not 3.5.16".into()));
         let fine = offers(&["3.5.30-2", "3.5.16-4"]);
         let installs = "apt will install etcd-server 3.5.16-4, etcd-client 3.5.16-4";

@@ -375,13 +375,18 @@ mod tests {
         assert_eq!(refused, "Removing m1 would leave 1 of 2 voters healthy, but quorum requires 2: writes would stop");
         let ruling = two_of_three.judge(&Change::Remove(MemberId(3)));
         assert_eq!(ruling.refused, None);
-        assert_eq!(ruling.words(), "2 of 3 voters healthy, no fault tolerance; after this step 2 of 2 needed, no fault tolerance");
+        assert_eq!(
+            ruling.words(),
+            "2 of 3 voters healthy, no fault tolerance; after this step 2 of 2 needed, no fault tolerance"
+        );
     }
 
     #[test]
     fn without_quorum_nothing_is_allowed_and_the_reason_says_so() {
         let ruling = roster(&[UP, DOWN, DOWN]).judge(&Change::Remove(MemberId(3)));
-        assert!(ruling.refused.expect("refused").starts_with("The cluster has no quorum (1 of 3 voters healthy, 2 needed)"));
+        assert!(
+            ruling.refused.expect("refused").starts_with("The cluster has no quorum (1 of 3 voters healthy, 2 needed)")
+        );
     }
 
     #[test]

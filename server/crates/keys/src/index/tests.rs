@@ -243,7 +243,10 @@ fn keys_are_found_by_lease_and_by_when_they_changed() {
     assert_eq!(found(since(15_000)), ("late".to_owned(), String::new()));
     assert_eq!(found(since(10_000)).0, "early late");
     let (all, note) = found(since(-5));
-    assert_eq!((all.as_str(), note.as_str()), ("early late", "Modification times are available since 1970-01-01 00:00:00 UTC."));
+    assert_eq!(
+        (all.as_str(), note.as_str()),
+        ("early late", "Modification times are available since 1970-01-01 00:00:00 UTC.")
+    );
     assert_eq!(found(KeySearch { lease: Some(LeaseId(11)), ..KeySearch::default() }).0, "early");
 }
 

@@ -33,7 +33,9 @@ impl From<EtcdError> for Ended {
     fn from(error: EtcdError) -> Self {
         match error {
             error if error.is_denied() => Self::Denied,
-            error if error.is_compacted() => Self::Anew("etcd compacted revisions that were not yet indexed".to_owned()),
+            error if error.is_compacted() => {
+                Self::Anew("etcd compacted revisions that were not yet indexed".to_owned())
+            }
             error => Self::Broken(error.to_string()),
         }
     }
@@ -42,9 +44,9 @@ impl From<EtcdError> for Ended {
 impl From<WatchEnd> for Ended {
     fn from(end: WatchEnd) -> Self {
         match end {
-            WatchEnd::Compacted(revision) => Self::Anew(format!(
-                "etcd compacted the changes before revision {revision} before they were indexed"
-            )),
+            WatchEnd::Compacted(revision) => {
+                Self::Anew(format!("etcd compacted the changes before revision {revision} before they were indexed"))
+            }
             // etcd's word for a watch whose user may not read its range.
             WatchEnd::Broken(error) => error.into(),
         }
@@ -79,15 +81,17 @@ pub(super) async fn keep(members: Arc<dyn Members>, shared: Arc<Shared>) {
             }
             Ended::Denied => {
                 anew = true;
-                let why =
-                    "The key index is unavailable because the cluster's etcd user cannot list all keys. Keys \
+                let why = "The key index is unavailable because the cluster's etcd user cannot list all keys. Keys \
                      are read directly from etcd.";
                 shared.write().empty(IndexPhase::Off, why.to_owned());
                 sleep(SELDOM).await;
             }
             Ended::TooLarge { why, needed, keys } => {
                 anew = true;
-                shared.write().empty(IndexPhase::TooLarge, format!("The key index is unavailable: {why}. Keys are read directly from etcd."));
+                shared.write().empty(
+                    IndexPhase::TooLarge,
+                    format!("The key index is unavailable: {why}. Keys are read directly from etcd."),
+                );
                 shared.room_for(&*members, needed, keys).await;
             }
         }

@@ -92,5 +92,7 @@ fn lost(error: &EtcdError) -> Option<&'static str> {
     if error.is_compacted() {
         return Some("etcd has compacted the revision of the first page");
     }
-    error.is_ahead().then_some("The cluster's revision is older than that of the first page, for example after a restore")
+    error
+        .is_ahead()
+        .then_some("The cluster's revision is older than that of the first page, for example after a restore")
 }

@@ -232,10 +232,7 @@ mod tests {
         of_debian.unit_text = "[Service]\nEnvironmentFile=-/etc/default/etcd\n".into();
         let found = of_debian.read();
         assert_eq!(found.layout.steerable(), Ok(()));
-        assert_eq!(
-            found.layout.editable(),
-            Err("its settings are variables in /etc/default/etcd".into())
-        );
+        assert_eq!(found.layout.editable(), Err("its settings are variables in /etc/default/etcd".into()));
         assert_eq!((found.name.as_str(), found.data_dir.as_str()), ("pg1", "/var/lib/etcd/default"));
         assert!(found.dead.is_empty(), "without a file they count");
         let flags = raw(&["etcd", "--name", "n1", "--data-dir=data"], &[], "kv.service").read();

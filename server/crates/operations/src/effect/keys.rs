@@ -99,7 +99,8 @@ impl KeysCall {
     pub fn words(&self) -> String {
         match self {
             Self::Take { prefix, renamed, revision, .. } => {
-                let named = renamed.as_ref().map_or_else(String::new, |to| format!(", with the prefix changed to {to},"));
+                let named =
+                    renamed.as_ref().map_or_else(String::new, |to| format!(", with the prefix changed to {to},"));
                 let what = below(prefix);
                 format!("get {what} at revision {revision}{named} and save them to an encrypted file on the console")
             }
@@ -124,10 +125,7 @@ impl KeysCall {
                 format!("put {}; {there}", file.words())
             }
             Self::PutBack { file } => {
-                format!(
-                    "restore the previous values for {}, except keys that changed after the put",
-                    file.words()
-                )
+                format!("restore the previous values for {}, except keys that changed after the put", file.words())
             }
             Self::Delete { prefix } => {
                 format!("del {}, except keys that changed after they were saved", below(prefix))

@@ -95,7 +95,12 @@ impl MemberCall {
                     Some(next) => Some(Change::MoveLeader(next.id)),
                     // The only voter has nobody to hand the lead to.
                     None if alone => None,
-                    None => return Err(format!("Cannot transfer leadership from {}: no other voting member is healthy", who.name)),
+                    None => {
+                        return Err(format!(
+                            "Cannot transfer leadership from {}: no other voting member is healthy",
+                            who.name
+                        ));
+                    }
                 }
             }
         })

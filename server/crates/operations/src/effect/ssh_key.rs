@@ -34,9 +34,11 @@ impl SshKeyWork {
     /// What it does, `host` being the lane's.
     pub(crate) fn words(self, host: &str) -> String {
         match self {
-            Self::Renew => "generate a new Ed25519 key and store it encrypted; keep using the previous key for hosts that do \
+            Self::Renew => {
+                "generate a new Ed25519 key and store it encrypted; keep using the previous key for hosts that do \
              not accept the new key yet"
-                .into(),
+                    .into()
+            }
             Self::Return => "restore the previous key as the console's SSH key".into(),
             Self::LetIn(which) => format!(
                 "on {host}, as the login user: add {} to ~/.ssh/authorized_keys with the options of the \
@@ -48,7 +50,9 @@ impl SshKeyWork {
                  verify that the removed key is rejected",
                 which.words()
             ),
-            Self::Forget => "delete previous keys that no host needs, and list the hosts that still need a previous key".into(),
+            Self::Forget => {
+                "delete previous keys that no host needs, and list the hosts that still need a previous key".into()
+            }
         }
     }
 }

@@ -45,7 +45,10 @@ impl StepExecutor {
             let read = client.canary_get(key.as_bytes(), DEADLINE).await;
             let read = read.map_err(|e| words("reading", &member.name, &e))?;
             if read.as_deref() != Some(value) {
-                return Err(OperationError::Verify(format!("{}: reading the test key did not return the written value", member.name)));
+                return Err(OperationError::Verify(format!(
+                    "{}: reading the test key did not return the written value",
+                    member.name
+                )));
             }
             self.say(place, format!("{}: linearizable read of the test key succeeded", member.name));
         }
@@ -77,5 +80,9 @@ fn judge(cluster: &ClusterTarget, down: &[String], seen: &Observed) -> Result<()
     let planned: BTreeSet<&String> = cluster.members.iter().map(|m| &m.peer_url).collect();
     let strangers = seen.list.members.iter().filter(|m| !m.peer_urls.iter().any(|url| planned.contains(url)));
     let strangers: Vec<String> = strangers.map(|m| format!("{} ({})", m.name, m.peer_urls.join(", "))).collect();
-    if strangers.is_empty() { Ok(()) } else { Err(format!("unexpected members in the cluster: {}", strangers.join(", "))) }
+    if strangers.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("unexpected members in the cluster: {}", strangers.join(", ")))
+    }
 }

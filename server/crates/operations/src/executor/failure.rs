@@ -19,12 +19,16 @@ pub(super) fn why(argv: &[String], status: i32, printed: &str) -> Option<&'stati
         ("curl", 22) if printed.contains("404") => {
             Some("archive not found: check the version and the download URL, or upload the archive from the console")
         }
-        ("curl", 22) => Some("the download server refused the request: check the server, or upload the archive from the console"),
-        ("curl", 5 | 6) => Some("the host cannot resolve the download server's name: upload the archive from the console"),
-        ("curl", 7) => {
-            Some("the host cannot connect to the download server: allow the connection, or upload the archive from \
-             the console")
+        ("curl", 22) => {
+            Some("the download server refused the request: check the server, or upload the archive from the console")
         }
+        ("curl", 5 | 6) => {
+            Some("the host cannot resolve the download server's name: upload the archive from the console")
+        }
+        ("curl", 7) => Some(
+            "the host cannot connect to the download server: allow the connection, or upload the archive from \
+             the console",
+        ),
         ("curl", 18 | 52 | 56) => Some("the download was interrupted: retry to download the archive again"),
         ("curl", 23) => Some("cannot write the archive: free some space on the host, then retry"),
         ("curl", 28) => Some("the download timed out: retry, or upload the archive from the console"),

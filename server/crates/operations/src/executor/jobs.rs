@@ -85,10 +85,7 @@ impl StepExecutor {
             let mut state = host.job(&unit).await.map_err(wrap)?;
             if matches!(state, JobState::Running) {
                 let shown = shell::line(&run.argv);
-                self.say(
-                    place,
-                    format!("waiting: `{shown}` is still running; the rollback starts when it finishes"),
-                );
+                self.say(place, format!("waiting: `{shown}` is still running; the rollback starts when it finishes"));
                 let mut printed = printed::Printed::default();
                 let say = |line: String| self.say(place, redact(&host, run, line));
                 let mut hear = |bytes: &[u8]| printed.hear(bytes, say);

@@ -218,7 +218,9 @@ impl Work<'_> {
 
     async fn cursor(&mut self, file: &FileOf) -> Result<Cursor, String> {
         let cursor = self.cursor_of(file).await?;
-        let cursor = cursor.ok_or_else(|| format!("cannot read {}: the file is no longer available. Create a new plan", file.words()))?;
+        let cursor = cursor.ok_or_else(|| {
+            format!("cannot read {}: the file is no longer available. Create a new plan", file.words())
+        })?;
         self.tally.of = cursor.keys();
         Ok(cursor)
     }

@@ -152,7 +152,9 @@ fn told(call: &MemberCall, error: &EtcdError) -> String {
         return format!("Too few members have started to add or remove {name} safely ({text})");
     }
     if text.contains("Peer URLs already exists") {
-        return format!("Another member uses this peer URL. Roll back and choose a different peer URL for {name} ({text})");
+        return format!(
+            "Another member uses this peer URL. Roll back and choose a different peer URL for {name} ({text})"
+        );
     }
     text
 }

@@ -31,7 +31,11 @@ impl StepExecutor {
     pub(super) async fn snapshot_work(&self, place: &Place, work: &SnapshotWork) -> Result<(), OperationError> {
         match work {
             SnapshotWork::Save { member, .. } => {
-                let id = self.task.cluster.as_ref().ok_or_else(|| OperationError::Verify("the operation has no cluster ID".into()))?;
+                let id = self
+                    .task
+                    .cluster
+                    .as_ref()
+                    .ok_or_else(|| OperationError::Verify("the operation has no cluster ID".into()))?;
                 let saved = self.planner.inventory.save_snapshot(&self.task.operation, id, member).await;
                 let saved = saved.map_err(|why| OperationError::Verify(format!("{member}: {why}")))?;
                 self.say(place, format!("{member}: saved {} to backup storage ({} bytes)", saved.name, saved.bytes));
@@ -61,9 +65,9 @@ impl StepExecutor {
                 carried
             }
             SnapshotWork::Release(snapshot) => match tokio::fs::remove_file(self.fetched(snapshot)).await {
-                Err(error) if error.kind() != ErrorKind::NotFound => {
-                    Err(OperationError::Verify(format!("Cannot delete the console's temporary copy of the snapshot: {error}")))
-                }
+                Err(error) if error.kind() != ErrorKind::NotFound => Err(OperationError::Verify(format!(
+                    "Cannot delete the console's temporary copy of the snapshot: {error}"
+                ))),
                 _ => Ok(()),
             },
         }
@@ -84,7 +88,8 @@ impl StepExecutor {
         let wrap = |source| OperationError::Host { host: from_name.clone(), source };
         let sum =
             from.run_ok(Command::new(["sha256sum", "--", source]).root().deadline(deadline)).await.map_err(wrap)?;
-        let here = |error| OperationError::Verify(format!("Cannot store the file on the console for the transfer: {error}"));
+        let here =
+            |error| OperationError::Verify(format!("Cannot store the file on the console for the transfer: {error}"));
         let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(wrap)?;
         let scratch = self.planner.inventory.vault_scratch();
         let unreadable = |_| OperationError::Verify(format!("{from_name}: stat printed no size for {source}"));
@@ -104,7 +109,9 @@ impl StepExecutor {
             return Err(here(error));
         }
         if !sum.text().starts_with(&hex::encode(digest.finalize())) {
-            return Err(OperationError::Verify(format!("Checksum mismatch after copying {source} from {from_name}. Retry the step")));
+            return Err(OperationError::Verify(format!(
+                "Checksum mismatch after copying {source} from {from_name}. Retry the step"
+            )));
         }
         let to = PushTo { path, owner: "root", group: "root", mode: 0o600 };
         let pushed = host.push_file(local, &to, deadline, &mut |_| {}).await;
@@ -175,7 +182,10 @@ mod tests {
     fn a_difference_is_named_by_what_a_person_can_look_at() {
         let content = |keys, digest: &str| Content { keys: Wide(keys), digest: digest.into() };
         assert_eq!(differs(&content(3, "a"), &content(3, "a")), None);
-        assert_eq!(differs(&content(2, "b"), &content(3, "a")).as_deref(), Some("has 2 live keys, but the snapshot has 3"));
+        assert_eq!(
+            differs(&content(2, "b"), &content(3, "a")).as_deref(),
+            Some("has 2 live keys, but the snapshot has 3")
+        );
         assert!(differs(&content(3, "b"), &content(3, "a")).is_some_and(|why| why.contains("the content differs")));
     }
 }

@@ -63,8 +63,11 @@ fn compose(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining)
             plan.steps.push(membership::restart_step(&target, &scene.down(), seat, place, outage));
         }
         if outage {
-            plan.warnings.push("Writes are unavailable while each existing member restarts, because quorum requires every voting \
-             member.".into());
+            plan.warnings.push(
+                "Writes are unavailable while each existing member restarts, because quorum requires every voting \
+             member."
+                    .into(),
+            );
             plan.confirm = Some(scene.record.name.clone());
         }
     }

@@ -83,6 +83,7 @@ fn new_cluster(params: &AdoptParams, found: &Found, scheme: Scheme, version: Ver
         members: found.members.iter().map(record).collect(),
         adopted: true,
         access: params.access.clone(),
+        daily_backup: false,
     }
 }
 
@@ -105,9 +106,13 @@ fn checks(params: &AdoptParams, found: &Found, version: Version) -> Vec<Check> {
         checks.push(Check::new(name, subject, verdict, answer, advice));
     };
     match &found.confirmed {
-        Ok(()) => {
-            check("members_confirmed", "", Verdict::Pass, format!("member list confirmed by a quorum: {}", names.join(", ")), "")
-        }
+        Ok(()) => check(
+            "members_confirmed",
+            "",
+            Verdict::Pass,
+            format!("member list confirmed by a quorum: {}", names.join(", ")),
+            "",
+        ),
         Err(why) => check(
             "members_confirmed",
             "",
@@ -160,7 +165,9 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
             why.clone(),
             "Register the member's host so that the console can connect through SSH",
         ),
-        (Some(why), _) => check("answers", Verdict::Warn, why.clone(), "The member is shown as unreachable until it responds"),
+        (Some(why), _) => {
+            check("answers", Verdict::Warn, why.clone(), "The member is shown as unreachable until it responds")
+        }
     }
     let Some(host) = &member.host else {
         let answer = format!("no registered host matches {}", member.client_urls());
@@ -189,7 +196,12 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
     check("layout", verdict, answer, advice);
     if let Some(process) = member.process().filter(|p| !p.dead.is_empty()) {
         let answer = format!("etcd ignores {} because it uses a configuration file", process.dead.join(", "));
-        check("dead_settings", Verdict::Warn, answer, "Move the settings that you need into the configuration file and remove the others");
+        check(
+            "dead_settings",
+            Verdict::Warn,
+            answer,
+            "Move the settings that you need into the configuration file and remove the others",
+        );
     }
     if !member.others.is_empty() {
         let answer = format!("possibly also managed by {}", member.others.join(", "));
@@ -218,8 +230,11 @@ fn words(layout: &Layout) -> (Verdict, String, &'static str) {
 fn warnings(found: &Found, scheme: Scheme) -> Vec<String> {
     let mut warnings = Vec::new();
     if scheme == Scheme::Http {
-        warnings.push("The cluster uses plain HTTP. Anyone who can reach the member ports has full control of the cluster \
-         and its data.".into());
+        warnings.push(
+            "The cluster uses plain HTTP. Anyone who can reach the member ports has full control of the cluster \
+         and its data."
+                .into(),
+        );
     } else {
         let why = "The console cannot add members to a TLS cluster yet, because it does not issue certificates.";
         warnings.push(why.to_owned());

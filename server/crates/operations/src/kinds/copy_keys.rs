@@ -79,7 +79,8 @@ fn compose(
     // Titles are for whoever sees this cluster, and may not see the other one.
     let title = format!("{}: copy keys", to.name);
     let mut plan = bulk::plan(KIND, to, title, of_params);
-    plan.steps = vec![bulk::step("take", "Save the source keys to an encrypted file", &ClusterTarget::from(from), take, None)];
+    plan.steps =
+        vec![bulk::step("take", "Save the source keys to an encrypted file", &ClusterTarget::from(from), take, None)];
     plan.steps.extend(put_steps(KIND, &target, FileOf::Taken, mode, params.seen));
     let answer = format!("{} in {}; {}", bulk::what(source.keys, &params.prefix), from.name, source.weight());
     plan.checks.push(Check::new("source", &from.name, Verdict::Pass, answer, ""));

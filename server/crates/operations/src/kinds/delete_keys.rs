@@ -49,10 +49,19 @@ fn compose(
     let delete = KeysCall::Delete { prefix: prefix.clone() };
     plan.steps = vec![
         bulk::step("keep", "Back up the keys and values to an encrypted file", &target, take, None),
-        bulk::step("delete", "Delete the keys that are unchanged since the backup", &target, delete, Some(KeysCall::Restore)),
+        bulk::step(
+            "delete",
+            "Delete the keys that are unchanged since the backup",
+            &target,
+            delete,
+            Some(KeysCall::Restore),
+        ),
     ];
     plan.checks = checks;
-    let all = format!("This deletes EVERY key in {}. Applications that use the cluster lose all their stored state.", record.name);
+    let all = format!(
+        "This deletes EVERY key in {}. Applications that use the cluster lose all their stored state.",
+        record.name
+    );
     plan.warnings = prefix.is_empty().then_some(all).into_iter().collect();
     plan.warnings.extend([
         format!("Deletes {}. Keys written after revision {revision} are not deleted.", bulk::what(keys, &prefix)),

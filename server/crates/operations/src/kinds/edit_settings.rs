@@ -65,14 +65,21 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
     if let Some(quota) = params.settings.quota {
         let note = ClusterUpdate::quota;
         let part = Part { actions: vec![note(quota)], undo: vec![note(scene.record.quota)] };
-        plan.steps.push(Step::of("record", "Record the new quota in the inventory", vec![Lane::at(target.place(), part)]));
+        plan.steps.push(Step::of(
+            "record",
+            "Record the new quota in the inventory",
+            vec![Lane::at(target.place(), part)],
+        ));
     }
     plan.steps.push(match full {
         true => membership::agreement_step(&target, &down),
         false => membership::verify_step(&target, &down, &scene.learners(), &params.token),
     });
-    plan.warnings.push("A rollback restores the configuration files. Members that have already restarted keep the new settings \
-     until their next restart.".into());
+    plan.warnings.push(
+        "A rollback restores the configuration files. Members that have already restarted keep the new settings \
+     until their next restart."
+            .into(),
+    );
     plan.confirm = outage.then(|| scene.record.name.clone());
     plan.expected_seconds = 4 * u32::try_from(scene.seats.len()).unwrap_or(1);
     Ok(plan)

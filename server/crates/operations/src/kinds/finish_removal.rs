@@ -134,7 +134,9 @@ async fn as_it_lies(planner: &Planner, host: &HostSummary, task: HostTask) -> Re
     let (_, port) = split_url(&task.peer_url)?;
     let found = discover::processes(&connection).await?.into_iter().find(|process| process.ports.contains(&port));
     let found = found.ok_or_else(|| {
-        format!("cannot detect how etcd is started: no etcd process is listening on port {port}. Check the host manually")
+        format!(
+            "cannot detect how etcd is started: no etcd process is listening on port {port}. Check the host manually"
+        )
     })?;
     found.layout.steerable()?;
     found.layout.editable()?;
@@ -277,7 +279,9 @@ fn unchanged(path: &str, found: &Found) -> Effect {
         },
         None => Condition::absent(path),
     };
-    let otherwise = format!("{path} has changed since the review. Choose Finish manually and check which cluster this etcd belongs to");
+    let otherwise = format!(
+        "{path} has changed since the review. Choose Finish manually and check which cluster this etcd belongs to"
+    );
     Effect::Guard { condition, otherwise }
 }
 

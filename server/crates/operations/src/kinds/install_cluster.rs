@@ -148,8 +148,11 @@ pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String
     }
     warnings.extend(release.warnings.iter().cloned());
     if params.auto_compaction_hours == 0 {
-        warnings.push("Auto-compaction is disabled. Unless a client compacts the history (as Kubernetes does), the database \
-         grows until etcd rejects writes.".into());
+        warnings.push(
+            "Auto-compaction is disabled. Unless a client compacts the history (as Kubernetes does), the database \
+         grows until etcd rejects writes."
+                .into(),
+        );
     }
     warnings
 }

@@ -25,7 +25,8 @@ fn compose(scene: &PlanningContext, mut params: MemberParams) -> Result<Plan, Pl
         return super::done(KIND, scene, "Transfer leadership".into(), &params);
     };
     let target = scene.target();
-    let mut plan = super::done(KIND, scene, format!("{}: transfer leadership to {}", scene.record.name, seat.name()), &params)?;
+    let mut plan =
+        super::done(KIND, scene, format!("{}: transfer leadership to {}", scene.record.name, seat.name()), &params)?;
     plan.checks.push(scene.ruling(&seat.name(), &Change::MoveLeader(to), "Choose another voting member"));
     let back = scene.seats.iter().find(|s| Some(s.listed.id) == scene.roster.leader);
     plan.steps = vec![

@@ -177,9 +177,12 @@ fn host_check(seat: &Seat) -> Option<Check> {
             let later = "When its host is back online, the console stops and disables etcd and moves the data aside";
             (why.clone(), format!("{gone}. {later}"))
         }
-        (Err(why), _) => {
-            (why.clone(), format!("{gone}. When its host is back online, run this command on it: systemctl disable --now etcd.service"))
-        }
+        (Err(why), _) => (
+            why.clone(),
+            format!(
+                "{gone}. When its host is back online, run this command on it: systemctl disable --now etcd.service"
+            ),
+        ),
         (Ok(()), _) => return None,
     };
     Some(Check::new("contact", seat.name(), Verdict::Warn, why, advice))

@@ -43,7 +43,8 @@ fn compose(inspection: &Inspection, params: &RepairParams) -> Result<Plan, PlanE
             }
             Ok(None) => {}
             Err(why) => {
-                let (answer, advice) = (format!("cannot be repaired: {why}"), "Repair this member manually, or leave it unchanged");
+                let (answer, advice) =
+                    (format!("cannot be repaired: {why}"), "Repair this member manually, or leave it unchanged");
                 plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Warn, answer, advice));
             }
         }
@@ -57,8 +58,7 @@ fn compose(inspection: &Inspection, params: &RepairParams) -> Result<Plan, PlanE
         Step::of("repair", "Write the expected configuration files", lanes),
         membership::verify_step(&target, &scene.down(), &scene.learners(), &params.token),
     ];
-    plan.warnings
-        .push("Members read their configuration only at startup. Run a rolling restart afterwards.".into());
+    plan.warnings.push("Members read their configuration only at startup. Run a rolling restart afterwards.".into());
     Ok(plan)
 }
 

@@ -47,7 +47,10 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     super::token(planner, &mut params.token)?;
     let record = membership::record(planner, &params.cluster).await?;
     if record.token == params.token {
-        return Err(PlanError::field("token", "The cluster already uses this token. Quorum recovery requires a new token"));
+        return Err(PlanError::field(
+            "token",
+            "The cluster already uses this token. Quorum recovery requires a new token",
+        ));
     }
     let left = look::look(planner, &record, &params.token, &params.unfenced).await?;
     let way = match params.way.take() {
@@ -92,8 +95,7 @@ fn best_way(left: &Left) -> Result<RescueWay, PlanError> {
     let open = |way: &RescueWay| way_host(way).is_none_or(|host| left.found(host).is_some());
     let best = ways.into_iter().find(|out| out.refused.is_empty() && open(&out.way));
     best.map(|out| out.way).ok_or_else(|| {
-        let why =
-            "No surviving member has usable data, and this cluster has no valid snapshot. Select or upload a \
+        let why = "No surviving member has usable data, and this cluster has no valid snapshot. Select or upload a \
              snapshot";
         PlanError::field("way", why)
     })
@@ -145,10 +147,14 @@ fn fate<'a>(left: &'a Left, member: &ClusterMemberRecord) -> Fate<'a> {
     match &site.found {
         Err(why) => Fate::LeftOut(site, why.clone()),
         Ok(found) if found.owner.is_empty() => Fate::LeftOut(site, format!("{} not found", member.data_dir)),
-        Ok(found) if found.used => Fate::LeftOut(site, "an earlier operation already used this token on the host".into()),
+        Ok(found) if found.used => {
+            Fate::LeftOut(site, "an earlier operation already used this token on the host".into())
+        }
         Ok(found) => match (found.etcd, found.etcdutl_version) {
             (Some(etcd), Some(utl)) if etcd == utl => Fate::GoesOn(site, found),
-            (Some(etcd), Some(utl)) => Fate::LeftOut(site, format!("etcdutl version {utl} does not match etcd version {etcd}")),
+            (Some(etcd), Some(utl)) => {
+                Fate::LeftOut(site, format!("etcdutl version {utl} does not match etcd version {etcd}"))
+            }
             (Some(_), None) => Fate::LeftOut(site, "etcdutl not found".into()),
             (None, _) => Fate::LeftOut(site, "etcd not found".into()),
         },

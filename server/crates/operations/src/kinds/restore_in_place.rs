@@ -151,15 +151,12 @@ pub(super) fn confs(
     token: &str,
 ) -> Result<(String, String), String> {
     if is_found_by_discovery(conf) {
-        return Err(
-            "etcd.conf uses a discovery service, which cannot be combined with initial-cluster".into()
-        );
+        return Err("etcd.conf uses a discovery service, which cannot be combined with initial-cluster".into());
     }
     if setting(conf, "force-new-cluster").is_some_and(|value| value != "false") {
-        return Err(
-            "etcd.conf sets force-new-cluster, which creates a single-member cluster at every start; remove \
-             this setting".into()
-        );
+        return Err("etcd.conf sets force-new-cluster, which creates a single-member cluster at every start; remove \
+             this setting"
+            .into());
     }
     if let Some(dir) = wal_dir(conf).filter(|dir| !dir.starts_with('/')) {
         return Err(format!("wal-dir is {dir}, which is not an absolute path, so the WAL location is unknown"));
@@ -248,7 +245,8 @@ fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
     let found = match &site.found {
         Ok(found) => found,
         Err(why) => {
-            let advice = "A restore must include all members. Fix this problem, or use quorum recovery without this member";
+            let advice =
+                "A restore must include all members. Fix this problem, or use quorum recovery without this member";
             return vec![check("contact", Verdict::Fail, why.clone(), advice)];
         }
     };
@@ -263,7 +261,12 @@ fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
                 Some(utl) if utl == etcd => {
                     check("etcdutl", Verdict::Pass, format!("etcdutl {utl} at {}", found.etcdutl), "")
                 }
-                Some(utl) => check("etcdutl", Verdict::Fail, format!("etcdutl version {utl} does not match etcd version {etcd}"), advice),
+                Some(utl) => check(
+                    "etcdutl",
+                    Verdict::Fail,
+                    format!("etcdutl version {utl} does not match etcd version {etcd}"),
+                    advice,
+                ),
                 None => check("etcdutl", Verdict::Fail, "etcdutl not found".into(), advice),
             });
         }
@@ -273,7 +276,12 @@ fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
     checks.extend(found.v2_check(name));
     if found.owner.is_empty() {
         let answer = format!("{} not found", site.member.data_dir);
-        checks.push(check("data_dir", Verdict::Fail, answer, "Create the directory and make the etcd service user its owner"));
+        checks.push(check(
+            "data_dir",
+            Verdict::Fail,
+            answer,
+            "Create the directory and make the etcd service user its owner",
+        ));
     }
     if found.held {
         let answer = "an unfinished operation blocks etcd from starting".to_owned();
@@ -289,7 +297,11 @@ fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
 
 fn warnings(record: &ClusterRecord, params: &RestoreInPlaceParams, snapshot: &Snapshot, live: &Live) -> Vec<String> {
     let mut warnings = vec![
-        format!("{}: {} is unavailable until you open it to clients again.", all_stop(record.members.len()), record.name),
+        format!(
+            "{}: {} is unavailable until you open it to clients again.",
+            all_stop(record.members.len()),
+            record.name
+        ),
         restoring::loss_words(snapshot, live.revision),
         restoring::bump_words(params.bump),
         "Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and restart them \

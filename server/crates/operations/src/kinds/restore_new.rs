@@ -122,8 +122,10 @@ fn apart(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecor
 fn restorer(source: &BinarySource, etcdutl: &str) -> Part {
     let guard = Effect::Guard {
         condition: Condition::exists(etcdutl),
-        otherwise: "the packages do not include etcdutl, which the restore requires. Roll back and install etcd from a \
-         release archive".into(),
+        otherwise:
+            "the packages do not include etcdutl, which the restore requires. Roll back and install etcd from a \
+         release archive"
+                .into(),
     };
     let actions = if *source == BinarySource::Package { vec![guard.into()] } else { Vec::new() };
     Part { actions, undo: Vec::new() }

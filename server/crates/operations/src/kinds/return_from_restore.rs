@@ -130,12 +130,8 @@ fn site_check(site: &Site, kept: &Kept) -> Check {
     let advice = "The revert must include all members. Fix this problem first";
     match (&site.found, &kept.conf) {
         (Err(why), _) => Check::new("contact", name, Verdict::Fail, why, advice),
-        (Ok(found), _) if !found.kept => {
-            Check::new("kept", name, Verdict::Fail, "pre-restore data not found", advice)
-        }
-        (Ok(_), None) => {
-            Check::new("kept", name, Verdict::Fail, "pre-restore etcd.conf not found", advice)
-        }
+        (Ok(found), _) if !found.kept => Check::new("kept", name, Verdict::Fail, "pre-restore data not found", advice),
+        (Ok(_), None) => Check::new("kept", name, Verdict::Fail, "pre-restore etcd.conf not found", advice),
         (Ok(_), Some(_)) => Check::new("kept", name, Verdict::Pass, "pre-restore data and etcd.conf found", ""),
     }
 }
@@ -145,7 +141,10 @@ fn site_check(site: &Site, kept: &Kept) -> Check {
 fn another_size(record: &ClusterRecord, kept: &Kept) -> Option<Check> {
     let members = setting(kept.conf.as_deref()?, "initial-cluster")?.split(',').count();
     (members > record.members.len()).then(|| {
-        let answer = format!("the saved data is from a cluster of {members} members, but this cluster has {}", record.members.len());
+        let answer = format!(
+            "the saved data is from a cluster of {members} members, but this cluster has {}",
+            record.members.len()
+        );
         let advice = "Only a restore of the same members can be reverted";
         Check::new("same_members", "", Verdict::Fail, answer, advice)
     })
@@ -202,7 +201,9 @@ fn steps(record: &ClusterRecord, params: &ReturnParams, live: &Live, works: &[Wo
         undo: Vec::new(),
     }));
     steps.push(each("set_aside", "Move the restored data aside", &|work| work.begin.set_aside()));
-    steps.push(each("bring_back", "Move the pre-restore data back into place", &|work| work.begin.bring_back(&params.restored)));
+    steps.push(each("bring_back", "Move the pre-restore data back into place", &|work| {
+        work.begin.bring_back(&params.restored)
+    }));
     steps.push(each("configure", "Write the pre-restore etcd.conf", &|work| {
         let found = work.found;
         files::put(&found.conf_path, &found.conf_ownership, work.conf, Some(&found.conf), &params.token)

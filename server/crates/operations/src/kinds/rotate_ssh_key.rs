@@ -30,7 +30,8 @@ const AT_ONCE: usize = 32;
 /// So many keys of before may be needed yet when another one is made: sshd gives up on whoever offers many (MaxAuthTries).
 const MOST_BEFORE: usize = 1;
 /// What to do about hosts that are left behind.
-const LATER: &str = "This host keeps the previous key. When it is reachable, finish the rotation under Settings, SSH keys";
+const LATER: &str =
+    "This host keeps the previous key. When it is reachable, finish the rotation under Settings, SSH keys";
 
 const KIND: OperationKind = OperationKind::RotateSshKey;
 
@@ -84,7 +85,8 @@ fn compose(
     let mut checks: Vec<Check> = seen.iter().map(reach).collect();
     if !params.finish && before.len() > MOST_BEFORE {
         let answer = format!("{} still in use", counted(before.len() as u64, "previous key"));
-        let advice = "Finish the earlier rotations under Settings, SSH keys, or remove decommissioned hosts from the console";
+        let advice =
+            "Finish the earlier rotations under Settings, SSH keys, or remove decommissioned hosts from the console";
         checks.insert(0, Check::new("keys_before", "", Verdict::Fail, answer, advice));
     }
     Ok(Plan {
@@ -117,8 +119,9 @@ fn steps(finish: bool, hosts: &[&HostSummary]) -> Vec<Step> {
         let lanes: Vec<Lane> = hosts.iter().map(|host| Lane::at(Place::of(host), part(work, Some(undo)))).collect();
         (!lanes.is_empty()).then(|| Step::of(key, title, lanes))
     };
-    let renew =
-        || here("renew", "Generate a new key and keep the previous key", part(SshKeyWork::Renew, Some(SshKeyWork::Return)));
+    let renew = || {
+        here("renew", "Generate a new key and keep the previous key", part(SshKeyWork::Renew, Some(SshKeyWork::Return)))
+    };
     let (present, before) = (WhichKey::Present, WhichKey::Before);
     let mut steps: Vec<Step> = (!finish).then(renew).into_iter().collect();
     let title = "Add the new key to each host and test the login";

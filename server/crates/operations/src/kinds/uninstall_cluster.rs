@@ -75,30 +75,30 @@ fn compose(
         undo: vec![Effect::RegisterCluster(again(record)).into()],
     };
     Ok(Plan {
-            kind: KIND.name().into(),
-            kind_version: KIND.traits().version,
-            title: format!("Uninstall {}", record.name),
-            params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
-            cluster: Some(record.id.clone()),
-            cluster_name: record.name.clone(),
-            hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
-            steps: vec![
-                Step::of("lay_to_rest", "Stop and disable etcd on all hosts, and move the data aside", lanes),
-                Step::of("forget", "Remove the cluster from the console", vec![Lane::at(cluster, note)]),
-            ],
-            checks: seen.chain(elsewhere.iter().map(unknown)).collect(),
-            warnings: vec![
-                format!("{}: {} becomes unavailable to all clients.", all_stop(record.members.len()), record.name),
-                "The data is moved aside on each host, not deleted. Binaries and configuration are kept. If \
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("Uninstall {}", record.name),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        cluster: Some(record.id.clone()),
+        cluster_name: record.name.clone(),
+        hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
+        steps: vec![
+            Step::of("lay_to_rest", "Stop and disable etcd on all hosts, and move the data aside", lanes),
+            Step::of("forget", "Remove the cluster from the console", vec![Lane::at(cluster, note)]),
+        ],
+        checks: seen.chain(elsewhere.iter().map(unknown)).collect(),
+        warnings: vec![
+            format!("{}: {} becomes unavailable to all clients.", all_stop(record.members.len()), record.name),
+            "The data is moved aside on each host, not deleted. Binaries and configuration are kept. If \
                  etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd."
-                    .into(),
-            ],
-            point_of_no_return: None,
-            expected_seconds: 5,
-            class: KIND.traits().class,
-            confirm: Some(record.name.clone()),
-            logins: sites.iter().map(|site| login(&site.host)).collect(),
-        })
+                .into(),
+        ],
+        point_of_no_return: None,
+        expected_seconds: 5,
+        class: KIND.traits().class,
+        confirm: Some(record.name.clone()),
+        logins: sites.iter().map(|site| login(&site.host)).collect(),
+    })
 }
 
 /// Who is in the cluster of the etcd on a member's host, in its own opinion.
@@ -177,6 +177,7 @@ fn again(record: &ClusterRecord) -> NewCluster {
         members: record.members.clone(),
         adopted: record.adopted,
         access: record.access.clone(),
+        daily_backup: false,
     }
 }
 
@@ -236,6 +237,9 @@ pub(crate) mod tests {
         assert_eq!(stopped([None, moved(2), None]), ["lab1"], "nobody else answers");
         assert_eq!(stopped([None, moved(0), None]), ["lab1", "lab2"], "it may be what is left of this one");
         let said = plan_of([own(), moved(2), None]).checks;
-        assert!(said.iter().any(|check| check.answer.contains("another cluster (members: lab2, lab8, lab9)")), "{said:?}");
+        assert!(
+            said.iter().any(|check| check.answer.contains("another cluster (members: lab2, lab8, lab9)")),
+            "{said:?}"
+        );
     }
 }

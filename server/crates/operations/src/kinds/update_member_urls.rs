@@ -145,8 +145,7 @@ impl<'p> Moving<'p> {
         {
             if moves && urls.len() > 1 {
                 let answer = format!("the member has several {what} URLs: {}", urls.join(", "));
-                let advice =
-                    "The console supports one peer URL and one client URL. Remove the others first, with \
+                let advice = "The console supports one peer URL and one client URL. Remove the others first, with \
                      etcdctl and in etcd.conf";
                 checks.push(Check::new("urls", &self.who.name, Verdict::Fail, answer, advice));
             }

@@ -32,8 +32,10 @@ pub(super) fn check(seen: &Observed) -> Check {
         return Check::new(NAME, "", Verdict::Pass, "none", "");
     }
     let advice = match alarms.iter().any(|alarm| alarm.name == CORRUPT) {
-        true => "Replace the member named in the alarm. If the member ID is 0, etcd cannot tell which member is \
-         corrupt: restore a snapshot",
+        true => {
+            "Replace the member named in the alarm. If the member ID is 0, etcd cannot tell which member is \
+         corrupt: restore a snapshot"
+        }
         false => "Disarm the alarm first. A membership change does not fix its cause",
     };
     let words: Vec<String> = alarms.iter().map(|alarm| format!("{} on {}", alarm.name, alarm.member)).collect();

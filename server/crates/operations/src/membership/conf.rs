@@ -48,9 +48,10 @@ pub(crate) fn update_others(
             }
             Ok(None) => {}
             Err(why) => {
-                let advice =
-                    format!("Set initial-cluster to {wanted} on this host manually. The setting takes effect only if \
-                     the member loses its data");
+                let advice = format!(
+                    "Set initial-cluster to {wanted} on this host manually. The setting takes effect only if \
+                     the member loses its data"
+                );
                 let answer = format!("will not be updated: {why}");
                 checks.push(Check::new("etcd_conf", seat.name(), Verdict::Warn, answer, advice));
             }
@@ -88,9 +89,7 @@ pub(crate) fn write(seat: &Seat, settings: &[(&str, Setting)], token: &str) -> R
     layout.editable()?;
     let before = seat.conf.as_deref().ok_or_else(|| format!("{} not found", layout.conf))?;
     if is_found_by_discovery(before) && settings.iter().any(|(key, _)| *key == "initial-cluster") {
-        return Err(
-            "etcd.conf uses a discovery service, which cannot be combined with initial-cluster".into()
-        );
+        return Err("etcd.conf uses a discovery service, which cannot be combined with initial-cluster".into());
     }
     let after = with_settings(before, settings)?;
     if after == before {

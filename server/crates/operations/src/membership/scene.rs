@@ -186,9 +186,7 @@ impl PlanningContext {
             return Ok(None);
         }
         let found = self.seats.iter().find(|seat| seat.listed.id == id);
-        found
-            .map(Some)
-            .ok_or_else(|| PlanError::field(field, format!("Member {id} not found in {}", self.record.name)))
+        found.map(Some).ok_or_else(|| PlanError::field(field, format!("Member {id} not found in {}", self.record.name)))
     }
 
     /// How many vote.
@@ -240,18 +238,33 @@ impl PlanningContext {
         let mut checks = vec![check(
             "members_confirmed",
             Verdict::Pass,
-            format!("member list confirmed by a quorum: {}; {} of {} voting members healthy", names.join(", "), t.healthy, t.voters),
+            format!(
+                "member list confirmed by a quorum: {}; {} of {} voting members healthy",
+                names.join(", "),
+                t.healthy,
+                t.voters
+            ),
             "",
         )];
         checks.push(alarms::check(seen));
         let version = self.version();
         if version < Version::OLDEST_MANAGED {
             let answer = format!("etcd {version}: membership changes require {} or later", Version::OLDEST_MANAGED);
-            checks.push(check("version", Verdict::Fail, answer, "Upgrade the cluster first. Until then, the console only monitors it"));
+            checks.push(check(
+                "version",
+                Verdict::Fail,
+                answer,
+                "Upgrade the cluster first. Until then, the console only monitors it",
+            ));
         }
         if !self.gone.is_empty() {
             let answer = format!("removed outside the console: {}", self.gone.join(", "));
-            checks.push(check("expected_members", Verdict::Warn, answer, "The console follows the cluster's member list"));
+            checks.push(check(
+                "expected_members",
+                Verdict::Warn,
+                answer,
+                "The console follows the cluster's member list",
+            ));
         }
         let strangers: Vec<String> = self.seats.iter().filter(|s| s.record.is_none()).map(Seat::name).collect();
         if !strangers.is_empty() {
@@ -303,7 +316,10 @@ pub(crate) fn ruling(roster: &Roster, subject: &str, change: &Change, advice: &s
     let (verdict, advice) = match (&ruling.refused, ruling.costs_the_spare()) {
         (Some(_), _) => (Verdict::Fail, advice),
         (None, true) if restart => (Verdict::Warn, "During the restart, one more member failure causes quorum loss"),
-        (None, true) => (Verdict::Warn, "After this change, one member failure causes quorum loss. Add a member first or soon afterwards"),
+        (None, true) => (
+            Verdict::Warn,
+            "After this change, one member failure causes quorum loss. Add a member first or soon afterwards",
+        ),
         (None, false) => (Verdict::Pass, ""),
     };
     let words = if restart { ruling.words_of_restart() } else { ruling.words() };

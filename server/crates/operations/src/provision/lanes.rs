@@ -146,8 +146,9 @@ impl<'a> Provision<'a> {
         });
         let right = Effect::Guard {
             condition: binaries::in_place(params.version),
-            otherwise: "the installed etcd version does not match the package version. Roll back and choose another source"
-                .into(),
+            otherwise:
+                "the installed etcd version does not match the package version. Roll back and choose another source"
+                    .into(),
         };
         part.actions.push(right.into());
         // They make the usual directory whatever the data directory is.

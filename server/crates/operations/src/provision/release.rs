@@ -75,7 +75,8 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
 
 fn about_packages(survey: &Survey) -> Vec<String> {
     let mut all = vec![
-        "The packages come from each host's configured repositories. The console does not verify their checksums.".into(),
+        "The packages come from each host's configured repositories. The console does not verify their checksums."
+            .into(),
     ];
     let managers = survey.hosts.iter().filter_map(|seen| Some(seen.facts.as_ref().ok()?.packages.as_ref()?.manager));
     if managers.into_iter().any(|manager| manager == PackageManager::Apt) {
@@ -143,8 +144,7 @@ struct Probe {
 impl Probe {
     fn failure(&self) -> Option<Check> {
         let cause = self.sums.as_ref().err().filter(|_| self.needs_archive)?;
-        let advice =
-            "Upload the archive from the console (source `push`), use a mirror that the host can reach, or set \
+        let advice = "Upload the archive from the console (source `push`), use a mirror that the host can reach, or set \
              https_proxy in the host's /etc/environment";
         Some(Check::new("download", &self.host, Verdict::Fail, format!("cannot download etcd: {cause}"), advice))
     }

@@ -77,7 +77,9 @@ pub async fn fetch_release(
 ) -> Result<Release, RemoteError> {
     let (expected, trust) = fetch_digest(base, version, arch).await?;
     let _others_wait = ONE_AT_A_TIME.lock().await;
-    fs::create_dir_all(cache_dir).await.map_err(RemoteError::local(format!("cannot create {}", cache_dir.display())))?;
+    fs::create_dir_all(cache_dir)
+        .await
+        .map_err(RemoteError::local(format!("cannot create {}", cache_dir.display())))?;
     // The digest is part of the name: archives of a mirror and of upstream may differ under one version.
     let path = cache_dir.join(format!("{}-{}.tar.gz", version.archive_stem(arch), &expected[..12]));
     if digest_of(&path).await.as_deref() == Some(expected.as_str()) {
@@ -90,9 +92,7 @@ pub async fn fetch_release(
         let _ = fs::remove_file(&part).await;
         let advice = match trust {
             DigestTrust::Shipped => "The archive was modified in transit or replaced upstream: do not use it",
-            DigestTrust::Mirror => {
-                "The mirror's archive does not match its SHA256SUMS: repair the mirror"
-            }
+            DigestTrust::Mirror => "The mirror's archive does not match its SHA256SUMS: repair the mirror",
         };
         return Err(RemoteError::Checksum { url, expected, found, advice });
     }

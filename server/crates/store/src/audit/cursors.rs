@@ -23,7 +23,8 @@ impl Store {
     /// The database failed.
     pub async fn audit_cursor(&self, sink: &str) -> Result<AuditCursor> {
         let query = sqlx::query("SELECT shipped, at, problem, failing_since FROM audit_cursors WHERE sink = ?");
-        let row = self.reader().optional(query.bind(sink.to_owned()), "reading the audit log forwarding position").await?;
+        let row =
+            self.reader().optional(query.bind(sink.to_owned()), "reading the audit log forwarding position").await?;
         let Some(row) = row else { return Ok(AuditCursor::default()) };
         Ok(AuditCursor {
             shipped: row.cell("shipped")?,

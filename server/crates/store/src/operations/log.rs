@@ -19,7 +19,8 @@ fn entry(row: &SqliteRow) -> Result<LogEntry> {
         seq: row.count("seq")?,
         at: row.at("at")?,
         step: row.count("step")?,
-        kind: LogKind::parse(&word).ok_or_else(|| StoreError::Corrupt { what: format!("unknown operation log entry: {word}") })?,
+        kind: LogKind::parse(&word)
+            .ok_or_else(|| StoreError::Corrupt { what: format!("unknown operation log entry: {word}") })?,
         detail: row.cell("detail")?,
     })
 }

@@ -71,7 +71,8 @@ pub(crate) fn classify(error: &Error, asked: Asked<'_>) -> VaultError {
         "NoSuchUpload" => VaultError::Remote {
             place,
             detail: "NoSuchUpload: the multipart upload was aborted; a bucket lifecycle rule may be removing \
-             incomplete uploads too early".into(),
+             incomplete uploads too early"
+                .into(),
         },
         _ if SECRET.contains(&code) => rejected(asked, code),
         "InvalidRequest" | "MissingContentMD5" if message.to_ascii_lowercase().contains("content-md5") => {
@@ -205,7 +206,9 @@ mod tests {
     #[test]
     fn without_a_code_the_status_decides() {
         let denied = Error::PermissionDenied { path: "a.db".into(), source: "403".into() };
-        assert!(matches!(classify(&denied, ASKED), VaultError::Denied { what, .. } if what.starts_with("write: permission denied; allow")));
+        assert!(
+            matches!(classify(&denied, ASKED), VaultError::Denied { what, .. } if what.starts_with("write: permission denied; allow"))
+        );
         let elsewhere = "<Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region>";
         let error = classify(&Error::Generic { store: "S3", source: elsewhere.into() }, ASKED);
         assert_eq!((error.field(), error.to_string().contains("eu-west-1")), (Some("region"), true));

@@ -263,8 +263,10 @@ fn lost() -> CoreError {
 /// The provider did not let somebody in (RFC 6749, 4.1.2.1). Its own text is not shown: whoever makes the link writes it.
 fn declined(error: &str) -> Problem {
     match error {
-        "access_denied" => Problem::new(ProblemKind::Forbidden, "The provider denied access, or the login was cancelled")
-            .with_detail("Log in again, or contact the provider's administrator."),
+        "access_denied" => {
+            Problem::new(ProblemKind::Forbidden, "The provider denied access, or the login was cancelled")
+                .with_detail("Log in again, or contact the provider's administrator.")
+        }
         "temporarily_unavailable" | "server_error" => {
             Problem::new(ProblemKind::Unreachable, "The provider is temporarily unavailable")
                 .with_detail("Try again later. Admins can log in with a password.")
@@ -272,8 +274,9 @@ fn declined(error: &str) -> Problem {
         error => {
             let known = error.chars().all(|c| c.is_ascii_lowercase() || c == '_') && error.len() <= 60;
             let word = if known { error } else { "unrecognized error code" };
-            Problem::new(ProblemKind::Unreachable, format!("The provider rejected the login: {word}"))
-                .with_detail("Ask an admin to check that the single sign-on settings match the provider's configuration.")
+            Problem::new(ProblemKind::Unreachable, format!("The provider rejected the login: {word}")).with_detail(
+                "Ask an admin to check that the single sign-on settings match the provider's configuration.",
+            )
         }
     }
 }

@@ -41,7 +41,10 @@ pub(super) fn check(settings: &OidcSettings) -> Result<(), Problem> {
         at("label", "Enter a button label of at most 60 characters");
     }
     if settings.default_role == Some(Role::Admin) {
-        at("default_role", "The default role cannot be admin, because it applies to every user of the provider; map a group instead");
+        at(
+            "default_role",
+            "The default role cannot be admin, because it applies to every user of the provider; map a group instead",
+        );
     }
     if settings.roles.len() > GROUPS_MAX || settings.roles.iter().any(|of| of.group.len() > TEXT_MAX) {
         at("roles", "At most 200 groups can be mapped, and a group name can have at most 500 bytes");

@@ -29,8 +29,7 @@ impl Http {
     }
 
     async fn answer(&self, request: HttpRequest) -> Result<HttpResponse, NoAnswer> {
-        let request: reqwest::Request =
-            request.try_into().map_err(|_| NoAnswer("invalid endpoint URL".to_owned()))?;
+        let request: reqwest::Request = request.try_into().map_err(|_| NoAnswer("invalid endpoint URL".to_owned()))?;
         let mut answer = self.0.execute(request).await.map_err(|error| NoAnswer(words(&error)))?;
         let mut body = Vec::new();
         while let Some(part) = answer.chunk().await.map_err(|error| NoAnswer(words(&error)))? {

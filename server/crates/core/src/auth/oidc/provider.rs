@@ -136,7 +136,8 @@ impl Provider {
         redirect_uri: &str,
     ) -> Result<Self, Refusal> {
         let http = Http::new()?;
-        let issuer = IssuerUrl::new(settings.issuer.clone()).map_err(|_| Refusal::nonsense("the issuer URL is invalid"))?;
+        let issuer =
+            IssuerUrl::new(settings.issuer.clone()).map_err(|_| Refusal::nonsense("the issuer URL is invalid"))?;
         let metadata = Metadata::discover_async(issuer, &http).await.map_err(|error| Refusal::discovery(&error))?;
         let redirect = RedirectUrl::new(redirect_uri.to_owned())
             .map_err(|_| Refusal::nonsense("the console's redirect URI is invalid"))?;
@@ -294,13 +295,15 @@ impl Provider {
         }
         if let Some(known) = self.metadata.scopes_supported() {
             let unknown = settings.scopes.iter().filter(|scope| known.iter().all(|known| known.as_str() != **scope));
-            notes.extend(unknown.map(|scope| format!("The provider does not list the scope {}", refusal::short(scope))));
+            notes
+                .extend(unknown.map(|scope| format!("The provider does not list the scope {}", refusal::short(scope))));
         }
         if let Some(known) = self.metadata.claims_supported() {
             let known: Vec<String> = known.iter().map(|name| name.to_string()).collect();
             let asked = [&settings.groups_claim, &settings.name_claim];
             let unknown = asked.into_iter().filter(|claim| !known.contains(claim));
-            notes.extend(unknown.map(|claim| format!("The provider does not list the claim {}", refusal::short(claim))));
+            notes
+                .extend(unknown.map(|claim| format!("The provider does not list the claim {}", refusal::short(claim))));
         }
         notes
     }

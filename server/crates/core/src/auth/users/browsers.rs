@@ -66,7 +66,8 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn vouch(&self, purpose: &str, what: &(impl Serialize + Sync)) -> Result<String, CoreError> {
-        let json = serde_json::to_vec(what).map_err(|error| CoreError::caused("cannot serialize the cookie value", error))?;
+        let json =
+            serde_json::to_vec(what).map_err(|error| CoreError::caused("cannot serialize the cookie value", error))?;
         let text = URL_SAFE_NO_PAD.encode(json);
         let signature = self.signer(purpose, &text).await?.finalize().into_bytes();
         Ok(format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature)))

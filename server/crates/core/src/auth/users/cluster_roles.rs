@@ -101,10 +101,7 @@ impl Auth {
 /// What is wrong, all of it. A cluster that is gone may stay where it stood: its snapshots and operations may be there yet.
 async fn check(tx: &mut Tx, roles: &[RoleIn], before: &[RoleIn]) -> Result<Result<(), Problem>, CoreError> {
     if roles.len() > ROLES_MAX {
-        return Ok(Err(Problem::field(
-            "roles",
-            format!("A user can have at most {ROLES_MAX} cluster roles"),
-        )));
+        return Ok(Err(Problem::field("roles", format!("A user can have at most {ROLES_MAX} cluster roles"))));
     }
     let mut wrong = Vec::new();
     for (at, RoleIn { cluster, .. }) in roles.iter().enumerate() {

@@ -292,15 +292,15 @@ pub(crate) fn check(name: &str, password: &str) -> Result<(), String> {
         || known(&read)
         || bare.iter().any(|word| known(word) || unit_of(word).is_some_and(|unit| WORDS.contains(&unit)));
     if common {
-        return Err(
-            "This password is too common; choose another, such as four unrelated words".into()
-        );
+        return Err("This password is too common; choose another, such as four unrelated words".into());
     }
     if small.chars().collect::<std::collections::HashSet<_>>().len() < 5 || unit_of(&small).is_some() {
         return Err("This password is too repetitive; choose another, such as four unrelated words".into());
     }
     if is_run(&plain) {
-        return Err("This password is a keyboard or alphabet sequence; choose another, such as four unrelated words".into());
+        return Err(
+            "This password is a keyboard or alphabet sequence; choose another, such as four unrelated words".into()
+        );
     }
     Ok(())
 }

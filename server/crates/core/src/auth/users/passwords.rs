@@ -79,7 +79,9 @@ impl Passwords {
             let (_turn, _slot) = (turn, slot);
             work()
         };
-        tokio::task::spawn_blocking(work).await.map_err(|error| CoreError::caused("the password hashing task failed", error))?
+        tokio::task::spawn_blocking(work)
+            .await
+            .map_err(|error| CoreError::caused("the password hashing task failed", error))?
     }
 }
 

@@ -81,10 +81,8 @@ impl Backups {
         let actor = permit.actor();
         if !own && !actor.rights.allows(A::ACTION, &Scope::Global) {
             let least = A::ACTION.least_role();
-            let why = format!(
-                "{} hosts no member of this cluster: a drill on it requires the global {least} role",
-                row.name
-            );
+            let why =
+                format!("{} hosts no member of this cluster: a drill on it requires the global {least} role", row.name);
             self.audit.record_denial(actor, "snapshot.drill", &row.name, &why).await;
             return Err(Problem::new(ProblemKind::Forbidden, why).into());
         }
@@ -101,8 +99,7 @@ impl Backups {
         if row.operation.is_some() {
             return Err(format!("An operation is in progress on {}: wait for it to finish", row.name));
         }
-        let reached =
-            self.hosts.connected(host).await.map_err(|why| format!("{} is unreachable: {why}", row.name))?;
+        let reached = self.hosts.connected(host).await.map_err(|why| format!("{} is unreachable: {why}", row.name))?;
         let room = HostRoom::of(reached, drill.as_str());
         let arch = room.look(bytes).await.map_err(|error| error.to_string())?;
         Ok(Fit { room, arch })

@@ -41,14 +41,19 @@ impl Backups {
     ) -> Result<Snapshot, CoreError> {
         let row = self.snapshot_for(permit, id).await?;
         if row.state != SnapshotState::Failed {
-            return Err(CoreError::conflict(format!("{} has not failed; only failed snapshots can be verified again", row.name)));
+            return Err(CoreError::conflict(format!(
+                "{} has not failed; only failed snapshots can be verified again",
+                row.name
+            )));
         }
         let vault = self.vault_row(&row.vault).await?;
         let place = self.place(&vault).await?;
         if row.encrypted && !place.can_decrypt() {
             let problem = Problem::new(ProblemKind::Conflict, format!("Cannot decrypt {}", row.name));
             return Err(problem
-                .with_detail("Add the age identity to the backup storage first. The checksum covers the decrypted content.")
+                .with_detail(
+                    "Add the age identity to the backup storage first. The checksum covers the decrypted content.",
+                )
                 .into());
         }
         self.demand_vault_of(&row, &vault.vault, &place).await?;
@@ -65,7 +70,11 @@ impl Backups {
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             let _reading = reading;
             if let Err(error) = service.check(&row, &place, checking).await {
-                tracing::warn!(snapshot = row.name, error = chain(&error), "cannot record the result of a snapshot verification");
+                tracing::warn!(
+                    snapshot = row.name,
+                    error = chain(&error),
+                    "cannot record the result of a snapshot verification"
+                );
             }
         }));
         self.tell_snapshot(id).await
@@ -116,7 +125,8 @@ async fn look(row: &Snapshot, place: &Place) -> Result<Snapshot, VaultError> {
     let known = manifest.filter(Snapshot::is_good).or_else(|| (!row.sha256.is_empty()).then(|| row.clone()));
     let Some(known) = known else {
         let what =
-            "the manifest is missing, so the expected checksum is unknown; delete the snapshot and take a new one".to_owned();
+            "the manifest is missing, so the expected checksum is unknown; delete the snapshot and take a new one"
+                .to_owned();
         return Err(VaultError::Corrupt { name: row.name.clone(), what });
     };
     let written = place.verify(&row.name, &known.sha256).await?;

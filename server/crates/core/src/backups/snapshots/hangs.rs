@@ -46,12 +46,18 @@ impl Backups {
                 Ok(row) if row.bytes.0 == before => break,
                 Ok(row) => before = row.bytes.0,
                 // Nobody knows how far it is.
-                Err(error) => tracing::warn!(snapshot = %id, error = chain(&error), "cannot read the progress of a snapshot"),
+                Err(error) => {
+                    tracing::warn!(snapshot = %id, error = chain(&error), "cannot read the progress of a snapshot")
+                }
             }
         }
         let words = Problem::from(self.untidied(vault)).title;
         if let Err(error) = self.shut_until_it_answers(vault, &words, taking).await {
-            tracing::warn!(vault = vault.name, error = chain(&error), "cannot record that backup storage is not responding");
+            tracing::warn!(
+                vault = vault.name,
+                error = chain(&error),
+                "cannot record that backup storage is not responding"
+            );
         }
         Err(words)
     }

@@ -132,7 +132,9 @@ impl Backups {
     pub(super) fn untidied(&self, vault: &Vault) -> CoreError {
         let title = format!("Backup storage {} is not responding", vault.name);
         Problem::new(ProblemKind::Unavailable, title)
-            .with_detail("Check its disk. Writes are suspended until the disk responds and incomplete files are removed.")
+            .with_detail(
+                "Check its disk. Writes are suspended until the disk responds and incomplete files are removed.",
+            )
             .into()
     }
 

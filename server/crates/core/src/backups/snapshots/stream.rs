@@ -131,8 +131,10 @@ impl Backups {
             self.note_progress_at_times(snapshot, &mut told).await;
             next = stream.next(CHUNK).await.map_err(|error| {
                 let (have, all) = (snapshot.bytes.0 >> 20, snapshot.expected.0 >> 20);
-                Broken::Because(format!("The transfer from {member} was interrupted after {have} of {all} MiB: {error}. Take a new \
-                 snapshot"))
+                Broken::Because(format!(
+                    "The transfer from {member} was interrupted after {have} of {all} MiB: {error}. Take a new \
+                 snapshot"
+                ))
             })?;
         }
         Ok(())

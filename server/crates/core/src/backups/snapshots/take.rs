@@ -227,8 +227,10 @@ impl Backups {
             Origin::Operation { operation: by } if *by == operation.id => Ok(()),
             _ => Err(NotBegun::Busy(
                 Problem::new(ProblemKind::Conflict, format!("Operation {} is restoring the cluster", operation.id))
-                    .with_detail("Snapshots resume when the operation finishes. It takes its own snapshot before making \
-                     changes.")
+                    .with_detail(
+                        "Snapshots resume when the operation finishes. It takes its own snapshot before making \
+                     changes.",
+                    )
                     .into(),
             )),
         }

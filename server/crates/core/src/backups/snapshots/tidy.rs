@@ -88,7 +88,11 @@ impl Backups {
             Err(error) => return self.not_tidied(vault, left, &error).await,
         }
         if let Err(error) = place.clean().await {
-            tracing::warn!(vault = vault.vault.name, error = chain(&error), "cannot delete incomplete files from backup storage");
+            tracing::warn!(
+                vault = vault.vault.name,
+                error = chain(&error),
+                "cannot delete incomplete files from backup storage"
+            );
         }
         for row in left {
             if let Err(error) = self.settle(row, &place).await {
@@ -141,7 +145,11 @@ impl Backups {
 
     /// It came to nothing; `why` more is known, if more is.
     async fn fail_left(&self, row: &Snapshot, why: &str) {
-        let words = if why.is_empty() { STOPPED.to_owned() } else { format!("{STOPPED}, and {why}; verify the snapshot again") };
+        let words = if why.is_empty() {
+            STOPPED.to_owned()
+        } else {
+            format!("{STOPPED}, and {why}; verify the snapshot again")
+        };
         let failed = async {
             let mut tx = self.store.begin().await?;
             if tx.snapshot(&row.id).await?.is_some_and(|row| row.state == SnapshotState::Taking) {
@@ -166,7 +174,8 @@ impl Backups {
             }
             std::fs::DirBuilder::new().mode(0o700).create(&scratch)
         });
-        let cleared = cleared.await.map_err(|error| CoreError::caused("the scratch directory cleanup task failed", error))?;
+        let cleared =
+            cleared.await.map_err(|error| CoreError::caused("the scratch directory cleanup task failed", error))?;
         cleared.map_err(|error| CoreError::caused("cannot clear the scratch directory", error))
     }
 }

@@ -115,7 +115,11 @@ impl Backups {
             }
             Err(error) => {
                 if let Err(error) = room::delete_own(&place, &id, &name).await {
-                    tracing::warn!(snapshot = name, error = chain(&error), "cannot delete the files of a failed upload");
+                    tracing::warn!(
+                        snapshot = name,
+                        error = chain(&error),
+                        "cannot delete the files of a failed upload"
+                    );
                 }
                 self.until_written(|| self.forget_upload(&id)).await?;
                 self.publish(LiveMessage::SnapshotGone { snapshot: id });
@@ -203,7 +207,8 @@ impl Backups {
 
     fn cancelled(&self) -> CoreError {
         match self.stop.is_cancelled() {
-            true => Problem::new(ProblemKind::Unavailable, "The console is shutting down; upload the file again later").into(),
+            true => Problem::new(ProblemKind::Unavailable, "The console is shutting down; upload the file again later")
+                .into(),
             false => CoreError::conflict("The upload was cancelled"),
         }
     }
@@ -234,9 +239,7 @@ fn unreadable(error: io::Error) -> CoreError {
 /// What is wrong with a file is said at the file.
 fn unfit(error: VaultError) -> CoreError {
     match error {
-        VaultError::Corrupt { what, .. } => {
-            Problem::field("file", format!("Invalid etcd snapshot: {what}")).into()
-        }
+        VaultError::Corrupt { what, .. } => Problem::field("file", format!("Invalid etcd snapshot: {what}")).into(),
         error => vault_problem(error),
     }
 }

@@ -238,8 +238,10 @@ impl Hosts {
                 forgotten.push(row.kind);
             } else {
                 let names = left.join(", ");
-                said.push(format!("{names}: still using the previous key. When reachable, finish the rotation under Settings, \
-                 SSH keys"));
+                said.push(format!(
+                    "{names}: still using the previous key. When reachable, finish the rotation under Settings, \
+                 SSH keys"
+                ));
             }
         }
         tx.delete_setting(RENEWED).await?;
@@ -263,7 +265,9 @@ impl Hosts {
     ) -> Result<String, CoreError> {
         let _turn = TURNS.acquire().await;
         let own = self.own_keys().await?;
-        let Some(host) = self.store.host(id).await? else { return Ok("skipped: the host is no longer registered".into()) };
+        let Some(host) = self.store.host(id).await? else {
+            return Ok("skipped: the host is no longer registered".into());
+        };
         let known = host.key.as_ref().map(|key| own.before.iter().find(|(before, _)| before == key));
         // The one that it has, or else the newest.
         let (of_before, noted) = match (known, own.before.first()) {
@@ -295,8 +299,7 @@ impl Hosts {
                 Ok("login with the previous key works again".into())
             }
             (false, WhichKey::Before) => {
-                self.note_key(by, &host, None, "The console's new SSH key replaced the previous key")
-                    .await?;
+                self.note_key(by, &host, None, "The console's new SSH key replaced the previous key").await?;
                 Ok("the previous key is no longer accepted".into())
             }
         }

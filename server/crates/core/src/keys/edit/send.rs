@@ -237,8 +237,13 @@ impl Keys {
                     return Sent::Done { revision, note };
                 }
                 Ok(Look::Other { revision, between }) => {
-                    let between = if between { " Your change may have been applied and then overwritten: check the key's history." } else { "" };
-                    let note = format!("The response from etcd was lost, and another client has changed the key.{between}");
+                    let between = if between {
+                        " Your change may have been applied and then overwritten: check the key's history."
+                    } else {
+                        ""
+                    };
+                    let note =
+                        format!("The response from etcd was lost, and another client has changed the key.{between}");
                     return Sent::Lost { revision, note };
                 }
                 // A change on its way can still arrive: what is not there now is looked for once more after a pause.

@@ -38,7 +38,10 @@ impl Operations {
         params: &Value,
         reason: &str,
     ) -> Result<ApprovalId, CoreError> {
-        let cluster = plan.cluster.as_ref().ok_or_else(|| CoreError::internal("the two-person rule applies to a plan without a cluster"))?;
+        let cluster = plan
+            .cluster
+            .as_ref()
+            .ok_or_else(|| CoreError::internal("the two-person rule applies to a plan without a cluster"))?;
         let wanted = Wanted {
             cluster,
             cluster_name: &plan.cluster_name,
@@ -63,7 +66,9 @@ impl Operations {
         let Wanted { cluster, cluster_name, kind, class, title, digest, params, view } = wanted;
         let mut tx = self.store.begin().await?;
         if !tx.notes_of(cluster).await?.two_persons {
-            return Err(CoreError::conflict(format!("The two-person rule is no longer enabled for {cluster_name}; plan the operation again")));
+            return Err(CoreError::conflict(format!(
+                "The two-person rule is no longer enabled for {cluster_name}; plan the operation again"
+            )));
         }
         let open: Vec<ApprovalRequest> =
             tx.open_approvals(Some(cluster)).await?.into_iter().map(|of| of.at(now)).collect();
@@ -76,7 +81,9 @@ impl Operations {
         }
         if open.len() >= OPEN_MAX {
             let full = format!("{cluster_name} has reached the limit of {OPEN_MAX} open approval requests");
-            return Err(Problem::new(ProblemKind::Conflict, full).with_detail("Approve, reject or withdraw some requests first.").into());
+            return Err(Problem::new(ProblemKind::Conflict, full)
+                .with_detail("Approve, reject or withdraw some requests first.")
+                .into());
         }
         let id = ApprovalId::from_random(self.random());
         let token = match &actor.via {

@@ -88,7 +88,9 @@ impl Operations {
         let scope = Scope::Cluster(request.cluster.clone());
         let may = |asker: &Standing| asker.actor.rights.allows(request.class.action(), &scope);
         Ok(match self.standing(who, &request.user, token).await? {
-            Ok(asker) if !may(&asker) => Err(format!("{who} no longer has permission to do this in {}", request.cluster_name)),
+            Ok(asker) if !may(&asker) => {
+                Err(format!("{who} no longer has permission to do this in {}", request.cluster_name))
+            }
             asker => asker,
         })
     }

@@ -60,9 +60,8 @@ impl Operations {
         tx.set_two_persons(id, true).await?;
         let draft = AuditDraft::by(actor, "two_person_rule.on", &record.name).detail(&reason);
         draft.write(&mut tx, now).await?;
-        let told = self
-            .note_rule(&mut tx, id, &format!("{} enabled the two-person rule: {reason}", actor.label()))
-            .await?;
+        let told =
+            self.note_rule(&mut tx, id, &format!("{} enabled the two-person rule: {reason}", actor.label())).await?;
         tx.commit().await?;
         self.tell_rule(id, told, &[]).await;
         Ok(TwoPersonRuleNow { on: true, request: None })
@@ -82,7 +81,8 @@ impl Operations {
         }
         let draft = AuditDraft::by(&Actor::cli(), "two_person_rule.override", &record.name).detail(&reason);
         draft.write(&mut tx, self.clock.now()).await?;
-        let words = format!("The two-person rule was disabled from the command line on the console's machine: {reason}");
+        let words =
+            format!("The two-person rule was disabled from the command line on the console's machine: {reason}");
         let (told, void) = self.off_in(&mut tx, id, &words).await?;
         tx.commit().await?;
         self.tell_rule(id, told, &void).await;
@@ -135,7 +135,9 @@ impl Operations {
         self.publish(event);
         match self.store.notes_of(id).await {
             Ok(notes) => self.clusters.show_notes(id, notes),
-            Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "cannot read the two-person rule status of a cluster"),
+            Err(error) => {
+                tracing::warn!(cluster = %id, error = chain(&error), "cannot read the two-person rule status of a cluster")
+            }
         }
         for request in decided {
             self.tell_approval(request).await;
@@ -151,7 +153,8 @@ impl Operations {
                 return Ok(());
             }
         }
-        let why = format!("No other user can run dangerous operations in {}, so no request could be approved", record.name);
+        let why =
+            format!("No other user can run dangerous operations in {}, so no request could be approved", record.name);
         Err(Problem::new(ProblemKind::Conflict, why)
             .with_detail("First give the admin role in this cluster to another user who has logged in at least once.")
             .into())

@@ -15,7 +15,8 @@ use std::cmp::Reverse;
 /// What nobody who is left can know.
 const UNSEEN: &str = "Writes that were committed only on the lost members cannot be detected.";
 /// Of data whose revisions say nothing about the others'.
-const ANOTHER_LIFE: &str = "This data belongs to a different history of the cluster: a restore separates it from most of the surviving data.";
+const ANOTHER_LIFE: &str =
+    "This data belongs to a different history of the cluster: a restore separates it from most of the surviving data.";
 
 /// A way and the revision that it reaches, where that can be compared with the others'.
 type Way = (Option<Wide>, WayOut);
@@ -135,10 +136,11 @@ impl Known<'_> {
     /// The newest revision that was seen of the cluster before, and by what, in words.
     fn seen(&self) -> Option<(Wide, String)> {
         let taken = self.snapshots.iter().filter(|snapshot| self.is_of_this_life(snapshot));
-        let taken =
-            taken.filter_map(|snapshot| Some((snapshot.revision?, format!("Snapshot {} has", snapshot.name))));
-        let mark =
-            self.marks.last().map(|(at, revision)| (*revision, format!("At {} the console observed", at.to_utc_text())));
+        let taken = taken.filter_map(|snapshot| Some((snapshot.revision?, format!("Snapshot {} has", snapshot.name))));
+        let mark = self
+            .marks
+            .last()
+            .map(|(at, revision)| (*revision, format!("At {} the console observed", at.to_utc_text())));
         taken.chain(mark).max_by_key(|(revision, _)| *revision)
     }
 
@@ -150,7 +152,9 @@ impl Known<'_> {
         let (reach, (newest, seen)) = (reach?, self.seen()?);
         (newest > reach).then(|| {
             let missing = counted(newest.0 - reach.0, "revision");
-            format!("{seen} revision {newest}; this source reaches about revision {reach} and loses at least {missing}.")
+            format!(
+                "{seen} revision {newest}; this source reaches about revision {reach} and loses at least {missing}."
+            )
         })
     }
 
@@ -199,13 +203,8 @@ impl Known<'_> {
         let known = match remains.consistent_index.map(|index| self.missing(remains, index)) {
             None => Some("The lag between the database and the WAL is unknown.".to_owned()),
             Some(0) => None,
-            Some(1) => {
-                Some("1 committed entry is not in the database and is lost.".into())
-            }
-            Some(n) => Some(format!(
-                "{} are committed but not in the database, and are lost.",
-                entries(n)
-            )),
+            Some(1) => Some("1 committed entry is not in the database and is lost.".into()),
+            Some(n) => Some(format!("{} are committed but not in the database, and are lost.", entries(n))),
         };
         let mut lost: Vec<String> =
             known.into_iter().chain(self.beyond(remains, remains.revision)).chain(self.uncounted()).collect();
@@ -240,7 +239,8 @@ impl Known<'_> {
             }
             (None, None) => {
                 "This snapshot was uploaded, and its age is unknown. Everything written since it was taken is \
-                 lost.".into()
+                 lost."
+                    .into()
             }
         };
         if another { format!("{lost} {ANOTHER_LIFE}") } else { lost }

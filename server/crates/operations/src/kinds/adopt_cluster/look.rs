@@ -104,8 +104,7 @@ pub(super) async fn look(planner: &Planner, params: &mut AdoptParams) -> Result<
     if let Some(id) = &params.host
         && params.endpoint.is_empty()
     {
-        let host =
-            hosts.iter().find(|h| h.id == *id).ok_or_else(|| PlanError::field("host", "Host not found"))?;
+        let host = hosts.iter().find(|h| h.id == *id).ok_or_else(|| PlanError::field("host", "Host not found"))?;
         params.endpoint = endpoint_on(planner, host).await.map_err(|why| PlanError::field("host", why))?;
     }
     let at = |why: String| PlanError::field("endpoint", why);

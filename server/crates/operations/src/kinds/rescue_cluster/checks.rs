@@ -29,11 +29,23 @@ pub(super) fn member_check(params: &RescueParams, left: &Left, member: &ClusterM
     match fate {
         Fate::GoesOn(site, _) | Fate::LeftOut(site, _) if said(&site.host.id) => {
             let answer = format!("{} was declared powered off or isolated, but is reachable", site.host.name);
-            Check::new("fenced", name, Verdict::Fail, answer, "Remove the host from that list, because its data must be considered too")
+            Check::new(
+                "fenced",
+                name,
+                Verdict::Fail,
+                answer,
+                "Remove the host from that list, because its data must be considered too",
+            )
         }
         Fate::GoesOn(site, _) | Fate::LeftOut(site, _) if left_out(&site.host.id) && !unmounted => {
             let answer = format!("{} was excluded for a missing data disk, but the disk is mounted", site.host.name);
-            Check::new("survivor", name, Verdict::Fail, answer, "Remove the host from that list, because its data must be considered too")
+            Check::new(
+                "survivor",
+                name,
+                Verdict::Fail,
+                answer,
+                "Remove the host from that list, because its data must be considered too",
+            )
         }
         Fate::LeftOut(site, why) if unmounted && !left_out(&site.host.id) => {
             let advice = "Mount the disk and refresh, because it may hold the most recent data. If the disk is permanently \
@@ -50,8 +62,7 @@ pub(super) fn member_check(params: &RescueParams, left: &Left, member: &ClusterM
                 return Check::new("survivor", name, Verdict::Warn, answer, advice);
             }
             if survivor.is_some_and(|survivor| !survivor.aside.is_empty()) {
-                let advice =
-                    "Inspect the data that was moved aside first. If it is newer than the recovery source, \
+                let advice = "Inspect the data that was moved aside first. If it is newer than the recovery source, \
                      move it back";
                 return Check::new("survivor", name, Verdict::Warn, format!("included; {knows}"), advice);
             }
@@ -96,7 +107,8 @@ pub(super) fn site_checks(
     if let (Some(snapshot), Some(etcd)) = (&chosen.snapshot, found.etcd) {
         checks.push(restoring::version_check(name, snapshot, etcd, bump));
     } else if let Some(etcd) = found.etcd.filter(|etcd| *etcd < Version::FIRST_WITH_BUMP && bump != Bump::Not) {
-        let answer = format!("etcd {etcd} does not support a revision bump; {} or later is required", Version::FIRST_WITH_BUMP);
+        let answer =
+            format!("etcd {etcd} does not support a revision bump; {} or later is required", Version::FIRST_WITH_BUMP);
         let advice = "Recover without a revision bump, and restart all clients that watch keys";
         checks.push(Check::new("version", name, Verdict::Fail, answer, advice));
     }
@@ -166,11 +178,19 @@ pub(super) fn way_check(way: &RescueWay, left: &Left, chosen: &Chosen, works: &[
     let (verdict, answer) = match (out, way_host(way)) {
         (Some(out), _) if !out.refused.is_empty() => (Verdict::Fail, out.refused.clone()),
         (None, _) => (Verdict::Fail, "no data found on the selected host".into()),
-        (Some(_), Some(host)) if !taking_part(host) => (Verdict::Fail, "the selected host cannot take part in the recovery".into()),
+        (Some(_), Some(host)) if !taking_part(host) => {
+            (Verdict::Fail, "the selected host cannot take part in the recovery".into())
+        }
         (Some(_), None) if works.is_empty() => (Verdict::Fail, "no host is available for the recovered cluster".into()),
         (Some(out), _) => (Verdict::Pass, format!("from {}: {}", out.from, out.loses)),
     };
-    Check::new("way", "", verdict, answer, "Choose another recovery option. The recovery page shows the data loss for each option")
+    Check::new(
+        "way",
+        "",
+        verdict,
+        answer,
+        "Choose another recovery option. The recovery page shows the data loss for each option",
+    )
 }
 
 /// What the cluster begins again from, for a title.
@@ -221,8 +241,10 @@ pub(super) fn warnings(
     claimed.sort();
     claimed.dedup();
     warnings.extend(claimed.iter().map(|by| {
-        format!("Operation {by} has locked these hosts. If it is paused, starting this recovery ends it as if you \
-         chose Finish manually.")
+        format!(
+            "Operation {by} has locked these hosts. If it is paused, starting this recovery ends it as if you \
+         chose Finish manually."
+        )
     }));
     if let Source::Log { throwaway, .. } = &rescue.source {
         warnings.push(match &throwaway.release {
@@ -231,13 +253,17 @@ pub(super) fn warnings(
                  installed.",
                 release.version
             ),
-            None => "No etcd release is available to the console, so the installed etcd opens a copy of the data."
-                .into(),
+            None => {
+                "No etcd release is available to the console, so the installed etcd opens a copy of the data.".into()
+            }
         });
     }
     warnings.extend(chosen.snapshot.as_ref().and_then(|_| restoring::users_words(record)));
     warnings.push(restoring::bump_words(params.bump));
-    warnings.push("Stop or pause clients until the cluster is open (Kubernetes: stop the API servers; Patroni: patronictl \
-     pause), and restart them afterwards.".into());
+    warnings.push(
+        "Stop or pause clients until the cluster is open (Kubernetes: stop the API servers; Patroni: patronictl \
+     pause), and restart them afterwards."
+            .into(),
+    );
     warnings
 }

@@ -78,7 +78,8 @@ impl Rescue<'_> {
         if let Source::Vault { snapshot, .. } = &self.source {
             steps.push(self.whole.fetch(snapshot));
         }
-        let [mut hold, mut stop] = <[Step; 2]>::try_from(self.whole.outage()).map_err(|_| "internal error: expected two steps")?;
+        let [mut hold, mut stop] =
+            <[Step; 2]>::try_from(self.whole.outage()).map_err(|_| "internal error: expected two steps")?;
         hold.lanes.extend(self.left_out.iter().map(|out| out.lane(hold::hold_part(out.unit(), out.before))));
         stop.lanes.extend(self.left_out.iter().map(|out| out.lane(Part { actions: out.stop(), undo: Vec::new() })));
         for lane in hold.lanes.iter_mut().chain(&mut stop.lanes) {

@@ -93,11 +93,16 @@ impl Whole<'_> {
         let mut steps = Vec::new();
         steps.push(self.each("set_aside", "Move the existing data aside", |work| work.lane(work.begin.set_aside())));
         steps.push(self.each("place", "Move the restored data into place", |work| work.lane(work.begin.place())));
-        steps.push(self.each("close", "Set the new cluster token and restrict client listeners to localhost", |work| {
-            let conf = &work.found.conf;
-            let conf = files::put(work.conf_path(), &work.found.conf_ownership, &work.closed, Some(conf), self.token);
-            work.lane(conf.then(self.begins_at()))
-        }));
+        steps.push(self.each(
+            "close",
+            "Set the new cluster token and restrict client listeners to localhost",
+            |work| {
+                let conf = &work.found.conf;
+                let conf =
+                    files::put(work.conf_path(), &work.found.conf_ownership, &work.closed, Some(conf), self.token);
+                work.lane(conf.then(self.begins_at()))
+            },
+        ));
         steps.push(self.each("start", "Unblock etcd and start all members", |work| {
             let undo = [hold::hold(work.unit()), work.stop(self.stop_seconds)].concat();
             work.lane(Part { actions: [hold::lift(work.unit()), hold::start(work.unit())].concat(), undo })
@@ -153,7 +158,11 @@ impl Whole<'_> {
         let condition = Condition::MembersAgree { cluster: self.half_open(0), down: Vec::new() };
         let wait = Effect::Wait { condition, deadline_seconds: AGREE_SECONDS };
         let part = Part { actions: vec![wait.into()], undo: Vec::new() };
-        Step::of("agree", "Wait for the restored members to agree on a leader", vec![Lane::at(self.target.place(), part)])
+        Step::of(
+            "agree",
+            "Wait for the restored members to agree on a leader",
+            vec![Lane::at(self.target.place(), part)],
+        )
     }
 
     fn content(&self) -> Option<Step> {
@@ -236,9 +245,10 @@ pub(in crate::kinds) fn content_guard(
 ) -> Action {
     let (cluster, member, content) = (cluster.clone(), member.to_owned(), content.clone());
     let condition = Condition::ContentIs { cluster, member, content, revision };
-    let otherwise = "the restored data does not match the snapshot or cannot be read; see the output for details. Retry to \
+    let otherwise =
+        "the restored data does not match the snapshot or cannot be read; see the output for details. Retry to \
      check again, or roll back to the previous data"
-        .to_owned();
+            .to_owned();
     Effect::Guard { condition, otherwise }.into()
 }
 

@@ -103,8 +103,7 @@ fn places(facts: &HostFacts, who: &MemberRef, params: &UpdateUrlsParams) -> Vec<
                 true => format!("{address} is assigned to the host"),
                 false => format!("{address} is not assigned to the host, which has: {}", facts.addresses.join(", ")),
             };
-            let advice =
-                "etcd can listen only on local addresses. Assign this address to the host first, or choose \
+            let advice = "etcd can listen only on local addresses. Assign this address to the host first, or choose \
                  another address";
             checks.push(Check::new("address", &who.name, verdict, answer, advice));
         }

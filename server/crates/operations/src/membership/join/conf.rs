@@ -27,7 +27,8 @@ impl Joining {
     /// in such a directory may be the log of an earlier member.
     pub(super) fn log_place(&self) -> Option<Check> {
         let of_others = log_dir(self.sample.as_deref()?)?;
-        let answer = format!("existing members store the WAL in {of_others}, but new members store it in the data directory");
+        let answer =
+            format!("existing members store the WAL in {of_others}, but new members store it in the data directory");
         let advice = "To use a dedicated WAL disk, stop the new member afterwards, move member/wal to that disk, and set \
          wal-dir";
         Some(Check::new("wal_dir", "", Verdict::Warn, answer, advice))
@@ -35,8 +36,7 @@ impl Joining {
 
     /// A new member of a cluster that speaks TLS, if only among members, needs certificates, which the console does not make yet.
     pub(super) fn certificates(&self, scene: &PlanningContext) -> Option<Check> {
-        let advice =
-            "Add the member manually with certificates from your own CA. The console follows the cluster's \
+        let advice = "Add the member manually with certificates from your own CA. The console follows the cluster's \
              member list";
         let why = "cannot add members: the cluster uses TLS, and the console does not issue certificates yet";
         let speaks = |seat: &Seat| seat.member().peer_url.starts_with("https://");

@@ -56,7 +56,9 @@ impl Proved {
         let all = serde_json::to_value(claims).unwrap_or_default();
         let early = all.get("nbf").and_then(Value::as_i64).is_some_and(|from| from > (now.0 + LEEWAY_MILLIS) / 1000);
         if early {
-            return Err(Refusal::token("the ID token is not valid yet; check the clocks of the provider and the console"));
+            return Err(Refusal::token(
+                "the ID token is not valid yet; check the clocks of the provider and the console",
+            ));
         }
         let mut proved =
             Self { issuer: issuer.to_owned(), subject, names: Vec::new(), groups: None, login_time_unavailable: false };

@@ -29,12 +29,7 @@ impl Refusal {
     /// Nobody answers.
     pub(in super::super) fn unreachable(why: &str) -> Self {
         let title = format!("Cannot reach the provider: {}", short(why));
-        Self::new(
-            "issuer",
-            ProblemKind::Unreachable,
-            title,
-            "Try again later. Admins can log in with a password.",
-        )
+        Self::new("issuer", ProblemKind::Unreachable, title, "Try again later. Admins can log in with a password.")
     }
 
     /// Something answers that is no provider, or a broken one.
@@ -58,20 +53,21 @@ impl Refusal {
     pub(super) fn discovery(error: &DiscoveryError<NoAnswer>) -> Self {
         match error {
             DiscoveryError::Request(error) => Self::unreachable(&error.to_string()),
-            DiscoveryError::Response(status, ..) if status.is_redirection() => {
-                Self::nonsense("the discovery request was redirected; enter the issuer exactly as the provider publishes it")
-            }
-            DiscoveryError::Response(status, ..) if !status.is_success() => {
-                Self::nonsense(&format!("the request for the discovery document or signing keys returned HTTP {}", status.as_u16()))
-            }
+            DiscoveryError::Response(status, ..) if status.is_redirection() => Self::nonsense(
+                "the discovery request was redirected; enter the issuer exactly as the provider publishes it",
+            ),
+            DiscoveryError::Response(status, ..) if !status.is_success() => Self::nonsense(&format!(
+                "the request for the discovery document or signing keys returned HTTP {}",
+                status.as_u16()
+            )),
             DiscoveryError::Response(..) => Self::nonsense("the response is not JSON"),
             DiscoveryError::Parse(error) => {
                 Self::nonsense(&format!("cannot parse the discovery document at {}", error.path()))
             }
-            DiscoveryError::Validation(_) => {
-                Self::nonsense("issuer mismatch; enter the issuer exactly as the provider publishes it, including any \
-                 trailing slash")
-            }
+            DiscoveryError::Validation(_) => Self::nonsense(
+                "issuer mismatch; enter the issuer exactly as the provider publishes it, including any \
+                 trailing slash",
+            ),
             _ => Self::nonsense("cannot parse the discovery document"),
         }
     }
@@ -93,8 +89,10 @@ impl Refusal {
     pub(super) fn claims(error: &ClaimsVerificationError) -> Self {
         use ClaimsVerificationError as E;
         Self::token(match error {
-            E::Expired(_) => "the ID token has expired or has an invalid issue time; check the clocks of the provider and the \
-             console",
+            E::Expired(_) => {
+                "the ID token has expired or has an invalid issue time; check the clocks of the provider and the \
+             console"
+            }
             E::InvalidAudience(_) => "the ID token is for a different audience (aud)",
             E::InvalidIssuer(_) => "the ID token is from a different issuer (iss)",
             E::InvalidNonce(_) => "the ID token belongs to a different login (nonce)",

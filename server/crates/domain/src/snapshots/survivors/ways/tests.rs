@@ -83,7 +83,8 @@ fn a_snapshot_of_an_hour_ago_comes_before_a_host_that_was_off_for_days() {
     let stale = [member(1, Presence::Runs, Some((4, 300, 290, 280)))];
     let ways = out(&stale, &[taken(1, "cafe", 9_000), taken(2, "cafe", 705), taken(3, "cafe", 500)]);
     assert_eq!(names(&ways), ["1.db", "log m1", "2.db", "database m1", "3.db"]);
-    let words = "Snapshot 1.db has revision 9000; this source reaches about revision 710 and loses at least 8290 revisions.";
+    let words =
+        "Snapshot 1.db has revision 9000; this source reaches about revision 710 and loses at least 8290 revisions.";
     assert!(ways[1].loses.starts_with(words), "{}", ways[1].loses);
     assert!(ways[3].loses.contains("about revision 700 and loses at least 8300"), "{}", ways[3].loses);
     // One that is as new as the log is no reason to leave the log.
@@ -126,7 +127,9 @@ fn what_the_console_saw_of_the_revision_is_said() {
         let marks = [(Timestamp(0), Wide(5)), (Timestamp(60_000), Wide(revision))];
         ways_out(&demo(), &members, &[], &marks, Timestamp(0)).remove(0).loses
     };
-    assert!(loses(711).starts_with("At 1970-01-01 00:01:00 UTC the console observed revision 711; this source reaches about revision 710"));
+    assert!(loses(711).starts_with(
+        "At 1970-01-01 00:01:00 UTC the console observed revision 711; this source reaches about revision 710"
+    ));
     assert!(loses(711).contains("at least 1 revision."), "{}", loses(711));
     assert!(loses(710).starts_with("No entries known to be committed are lost."), "{}", loses(710));
 }
@@ -136,7 +139,10 @@ fn what_is_lost_is_counted_where_it_can_be() {
     let members =
         [member(1, Presence::Runs, Some((5, 300, 290, 280))), member(2, Presence::Runs, Some((5, 299, 295, 295)))];
     let ([log, database], [second_log, second_database]) = (lost(&members, 0), lost(&members, 1));
-    assert!(log.starts_with("5 entries committed on other members") && log.contains("discards 10 entries beyond"), "{log}");
+    assert!(
+        log.starts_with("5 entries committed on other members") && log.contains("discards 10 entries beyond"),
+        "{log}"
+    );
     assert!(second_log.starts_with("No entries"), "{second_log}");
     assert!(database.starts_with("15 entries are committed but not in the database"), "{database}");
     assert!(second_database.starts_with("The database contains all entries"), "{second_database}");

@@ -104,10 +104,7 @@ fn data_that_was_set_aside_is_said_of_a_host_that_goes_on_without_any() {
     (second.remains, second.presence, second.aside) = (None, Presence::Stopped, "/var/lib/etcd/aside-t/member".into());
     let plan = plan_of(&record, &left, Asked { unfenced: gone(3, 3), ..Asked::default() });
     let check = plan.checks.iter().find(|check| check.name == "survivor" && check.subject == "lab2").expect("there");
-    assert!(
-        check.verdict == Verdict::Warn && check.answer.contains("moved to /var/lib/etcd/aside-t"),
-        "{check:?}"
-    );
+    assert!(check.verdict == Verdict::Warn && check.answer.contains("moved to /var/lib/etcd/aside-t"), "{check:?}");
     let way = plan.checks.iter().find(|check| check.name == "way").expect("there");
     assert!(way.answer.contains("The data of lab2 was moved aside by an earlier operation"), "{}", way.answer);
 }
