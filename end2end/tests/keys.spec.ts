@@ -7,7 +7,7 @@ import { expectNoSidewaysScroll, live, logIn, open, shots, shotsWideAndNarrow } 
 
 const tree = (page: Page) => page.getByRole("tree", { name: "Keys" });
 const row = (page: Page, name: string | RegExp) => tree(page).getByRole("treeitem", { name });
-const detail = (page: Page) => page.getByRole("region", { name: "Chosen key" });
+const detail = (page: Page) => page.getByRole("region", { name: "Selected key" });
 /** The editor, which opens once the whole value was read; what only shows a value has the same label. */
 const editor = (page: Page) => detail(page).getByRole("textbox", { name: "Value", exact: true });
 const deepLink = (cluster: Cluster, key: string) => `/clusters/${cluster.id}/keys?key=${encodeURIComponent(key)}`;
@@ -56,7 +56,7 @@ test("awkward keys are listed, walked by keyboard, opened and linked to", async 
     }
     await expect(page).not.toHaveTitle("1");
     await open(page, deepLink(cluster, "/odd/empty"));
-    await expect(detail(page).getByText("Empty: the key is there, with no bytes in it.")).toBeVisible();
+    await expect(detail(page).getByText("The value is empty (0 bytes).")).toBeVisible();
     await open(page, deepLink(cluster, "/odd/json"));
     await detail(page).getByRole("button", { name: "JSON", exact: true }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toContainText("12345678901234567890");
@@ -101,7 +101,7 @@ test("a value of 1.4 MB is opened, changed and saved, and etcd rejects a larger 
   try {
     await logIn(page, server.logins.operator);
     await open(page, deepLink(cluster, "/large/a"));
-    await expect(detail(page).getByText(/^Only the beginning of .* is shown\.$/)).toBeVisible();
+    await expect(detail(page).getByText(/^Value truncated\. Full size: .*\.$/)).toBeVisible();
     await detail(page).getByRole("button", { name: "Edit" }).click();
     await expect.poll(() => editor(page).evaluate((field) => (field as HTMLTextAreaElement).value.length)).toBe(large.length);
     await editor(page).fill("x".repeat(1_600_000));
@@ -127,13 +127,13 @@ test("a race that is lost shows mine, theirs and what both began with", async ({
     await editor(page).fill("mine");
     etcdctl(cluster, "put /race/a 'theirs'");
     await page.keyboard.press("Control+s");
-    await expect(detail(page).getByText("Somebody else saved this key while you were editing it")).toBeVisible();
-    for (const [pane, text] of [["Mine", "mine"], ["Theirs", "theirs"], ["Both began with", "one"]]) {
+    await expect(detail(page).getByText("This key was modified while you were editing it")).toBeVisible();
+    for (const [pane, text] of [["Your version", "mine"], ["Their version", "theirs"], ["Original", "one"]]) {
       await expect(detail(page).getByRole("region", { name: pane })).toContainText(text);
     }
     await shotsWideAndNarrow(page, "keys-merge");
     await detail(page).getByLabel("Merged").fill("mine and theirs");
-    await detail(page).getByRole("button", { name: /^Save over rev/ }).click();
+    await detail(page).getByRole("button", { name: /^Overwrite rev/ }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("mine and theirs");
     expect(etcdctl(cluster, "get --print-value-only /race/a")).toContain("mine and theirs");
   } finally {
@@ -153,7 +153,7 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     await open(page, deepLink(cluster, "/undo/a"));
     await live(page);
     await detail(page).getByRole("button", { name: "Delete", exact: true }).click();
-    await detail(page).getByRole("button", { name: "Delete it" }).click();
+    await page.getByRole("dialog", { name: "Delete this key?" }).getByRole("button", { name: "Delete" }).click();
     await expect(page.getByText("Deleted /undo/a.")).toBeVisible();
     await page.getByRole("button", { name: "Undo", exact: true }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("two");
@@ -163,7 +163,7 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     await expect(history.getByRole("cell", { name: "deleted" })).toBeVisible();
     await shots(page, "keys-history");
     await history.getByRole("row", { name: /one/ }).getByRole("button", { name: "Restore…" }).click();
-    await detail(page).getByRole("button", { name: "Restore it" }).click();
+    await page.getByRole("dialog", { name: "Restore the value from rev" }).getByRole("button", { name: "Restore" }).click();
     await expect(history.getByRole("row", { name: /one/ })).toHaveCount(2);
 
     await detail(page).getByRole("button", { name: "Watch" }).click();
@@ -172,14 +172,14 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     const changes = detail(page).getByRole("list", { name: "Changes, newest first" }).getByRole("listitem");
     await expect(changes.filter({ hasText: "seen" })).toBeVisible();
 
-    await detail(page).getByRole("button", { name: "On every member" }).click();
-    const members = detail(page).getByRole("table", { name: "The key on every member" });
+    await detail(page).getByRole("button", { name: "All members" }).click();
+    const members = detail(page).getByRole("table", { name: "Key on each member" });
     for (const host of cluster.hosts) await expect(members.getByRole("rowheader", { name: host.name })).toBeVisible();
 
     // Renamed, saved in spite of a check, and put back out of the bin.
     const value = detail(page).getByLabel("Value", { exact: true });
     await detail(page).getByRole("button", { name: "Value", exact: true }).click();
-    await detail(page).getByRole("button", { name: "Read again" }).click();
+    await detail(page).getByRole("button", { name: "Refresh" }).click();
     await expect(value).toHaveText("seen");
     await detail(page).getByRole("button", { name: "Rename or copy" }).click();
     const rename = page.getByRole("dialog", { name: "Rename or copy" });
@@ -188,20 +188,20 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     await expect(page.getByText("/undo/a was renamed to /undo/b.")).toBeVisible();
     await detail(page).getByRole("button", { name: "Edit" }).click();
     await editor(page).fill("words");
-    await detail(page).getByLabel("Check that it is").selectOption({ label: "JSON" });
+    await detail(page).getByLabel("Validation").selectOption({ label: "JSON" });
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
-    await expect(detail(page).getByText(/^This is no JSON: /)).toBeVisible();
+    await expect(detail(page).getByText(/^Invalid JSON: /)).toBeVisible();
     await shotsWideAndNarrow(page, "keys-done");
     await detail(page).getByRole("button", { name: "Save anyway" }).click();
     await expect(value).toHaveText("words");
-    await page.getByRole("button", { name: "Undo bin" }).click();
-    const kept = page.getByRole("dialog", { name: "Undo bin" }).getByRole("listitem").filter({ hasText: "/undo/b" });
-    await kept.getByRole("button", { name: "Put back" }).click();
-    await expect(page.getByText("/undo/b is as it was before.")).toBeVisible();
+    await page.getByRole("button", { name: "Undo history" }).click();
+    const kept = page.getByRole("dialog", { name: "Undo history" }).getByRole("listitem").filter({ hasText: "/undo/b" });
+    await kept.getByRole("button", { name: "Undo" }).click();
+    await expect(page.getByText("Undid the change to /undo/b.")).toBeVisible();
     await expect(value).toHaveText("seen");
 
     // By another separator, and from the last name to the first, which takes the index.
-    await expect(page.locator(".keys-state").getByRole("status")).toContainText("index live");
+    await expect(page.locator(".keys-state").getByRole("status")).toContainText("key index up to date");
     await page.getByLabel("Separator").fill(":");
     await page.getByLabel("Separator").press("Enter");
     const names = () => tree(page).locator('[title^="/undo/"]').evaluateAll((all) => all.map((one) => one.getAttribute("title")));
@@ -211,7 +211,7 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
 
     // Of a long value the beginning comes first.
     await tree(page).getByTitle("/undo/long", { exact: true }).click();
-    await expect(detail(page).getByText(/^Only the beginning of .* is shown\.$/)).toBeVisible();
+    await expect(detail(page).getByText(/^Value truncated\. Full size: .*\.$/)).toBeVisible();
     await detail(page).getByRole("button", { name: "Load all" }).click();
     await expect.poll(() => value.evaluate((shown) => shown.textContent!.length)).toBe(long.length);
   } finally {
@@ -228,11 +228,11 @@ test("a key that somebody else deletes while it is open says so and is made agai
     await open(page, deepLink(cluster, "/gone/a"));
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("one");
     wipe(cluster, "/gone/");
-    await detail(page).getByRole("button", { name: "Read again" }).click();
+    await detail(page).getByRole("button", { name: "Refresh" }).click();
     await expect(detail(page).getByText("This key was deleted")).toBeVisible();
     await expect(tree(page).getByTitle("/gone/a", { exact: true })).toHaveCount(0);
     await shotsWideAndNarrow(page, "keys-gone");
-    await detail(page).getByRole("button", { name: "Restore it" }).click();
+    await detail(page).getByRole("button", { name: "Restore key" }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("one");
 
     // Its history finds out by itself, and puts back what it was before.
@@ -242,7 +242,7 @@ test("a key that somebody else deletes while it is open says so and is made agai
     await expect(detail(page).getByText("This key was deleted")).toBeVisible();
     const history = detail(page).getByRole("table", { name: "History" });
     await history.getByRole("row", { name: /two/ }).getByRole("button", { name: "Restore…" }).click();
-    await page.getByRole("dialog").getByRole("button", { name: "Restore it" }).click();
+    await page.getByRole("dialog", { name: "Restore the value from rev" }).getByRole("button", { name: "Restore" }).click();
     await expect(detail(page).getByText("This key was deleted")).toHaveCount(0);
     expect(etcdctl(cluster, "get --print-value-only /gone/a")).toContain("two");
   } finally {
@@ -263,7 +263,7 @@ test("a packed value is edited as it is stored, and a masked one is revealed whe
     await open(page, deepLink(cluster, "/packed/a"));
     await expect(detail(page).getByLabel("Value", { exact: true })).toContainText("fast");
     await detail(page).getByRole("button", { name: "Edit" }).click();
-    const bytes = detail(page).getByRole("textbox", { name: "Value, in base64" });
+    const bytes = detail(page).getByRole("textbox", { name: "Value (base64)" });
     await expect(bytes).toHaveValue(packed);
     await shots(page, "keys-packed");
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
@@ -287,9 +287,9 @@ test("a packed value is edited as it is stored, and a masked one is revealed whe
     await editor(page).fill("mine");
     etcdctl(cluster, `put ${secret} 'theirs'`);
     await page.keyboard.press("Control+s");
-    await expect(detail(page).getByRole("region", { name: "Theirs" })).toContainText("theirs");
-    await detail(page).getByText("What they changed").click();
-    await detail(page).getByRole("button", { name: "Take theirs" }).click();
+    await expect(detail(page).getByRole("region", { name: "Their version" })).toContainText("theirs");
+    await detail(page).getByText("Their changes", { exact: true }).click();
+    await detail(page).getByRole("button", { name: "Keep their version" }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("theirs");
   } finally {
     wipe(cluster, "/packed/");
@@ -321,7 +321,7 @@ test("a long list stays where it is when a key in it is changed or deleted", asy
     await expect(last).toBeVisible();
     expect(await place()).toBe(before);
     await detail(page).getByRole("button", { name: "Delete", exact: true }).click();
-    await page.getByRole("button", { name: "Delete it" }).click();
+    await page.getByRole("dialog", { name: "Delete this key?" }).getByRole("button", { name: "Delete" }).click();
     await expect(last).toHaveCount(0);
     await expect(tree(page).getByTitle(name(1198), { exact: true })).toBeVisible();
   } finally {
@@ -337,7 +337,7 @@ test("rules for keys open values to a viewer and close them to an operator, and 
   const rule = { cluster: cluster.id, prefix: "/team/", read: true, write: true, delete: true };
   const { viewer, operator } = server.logins;
   const menu = async () => {
-    await page.getByRole("button", { name: "Many keys" }).click();
+    await page.getByRole("button", { name: "Import / export" }).click();
     const entries = await page.getByRole("menuitem").allInnerTexts();
     await page.keyboard.press("Escape");
     return entries;
@@ -358,42 +358,42 @@ test("rules for keys open values to a viewer and close them to an operator, and 
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("changed by a viewer");
     // Operations take a role, whatever the rules for keys say.
-    const operations = ["Import…", "Copy to another cluster…", "Delete a folder…"];
+    const operations = ["Import…", "Copy to another cluster…", "Delete by prefix…"];
     const viewers = await menu();
-    expect(viewers).toEqual(expect.arrayContaining(["Export…", "Compare…", "Kept files…"]));
+    expect(viewers).toEqual(expect.arrayContaining(["Export…", "Compare…", "Saved files…"]));
     expect(viewers.filter((entry) => operations.includes(entry))).toEqual([]);
 
     await page.getByRole("button", { name: "New key" }).click();
     const dialog = page.getByRole("dialog", { name: "New key" });
     await dialog.getByLabel("Key", { exact: true }).fill("/other/new");
     await dialog.getByLabel("Value", { exact: true }).fill("AP8=");
-    await dialog.getByLabel("The value is given as").selectOption("base64");
+    await dialog.getByLabel("Encoding").selectOption("base64");
     await dialog.getByRole("button", { name: "Create" }).click();
-    await expect(dialog.getByText("In this cluster your rules let you write keys below /team/ only")).toBeVisible();
+    await expect(dialog.getByText("In this cluster, your key rules allow you to write keys only under /team/")).toBeVisible();
     await shots(page, "keys-new");
     await dialog.getByLabel("Key", { exact: true }).fill("/team/bytes");
     await dialog.getByRole("button", { name: "Create" }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toContainText("00 ff");
     await detail(page).getByRole("button", { name: "Delete", exact: true }).click();
-    await page.getByRole("button", { name: "Delete it" }).click();
+    await page.getByRole("dialog", { name: "Delete this key?" }).getByRole("button", { name: "Delete" }).click();
     await expect(page.getByText("Deleted /team/bytes.")).toBeVisible();
 
     await open(page, deepLink(cluster, "/other/b"));
-    await expect(detail(page).getByText("You may see the name only")).toBeVisible();
+    await expect(detail(page).getByText("No permission to read this value")).toBeVisible();
     await shotsWideAndNarrow(page, "keys-not-mine");
 
     await page.context().clearCookies();
     await logIn(page, operator);
     await open(page, deepLink(cluster, "/team/a"));
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("changed by a viewer");
-    for (const name of ["Edit", "Delete", "Rename or copy", "New key", "Undo bin"]) {
+    for (const name of ["Edit", "Delete", "Rename or copy", "New key", "Undo history"]) {
       await expect(page.getByRole("button", { name, exact: true })).toHaveCount(0);
     }
     const operators = await menu();
     expect(operators).toContain("Export…");
-    expect(operators.filter((entry) => ["Kept files…", ...operations].includes(entry))).toEqual([]);
+    expect(operators.filter((entry) => ["Saved files…", ...operations].includes(entry))).toEqual([]);
     await open(page, deepLink(cluster, "/other/b"));
-    await expect(detail(page).getByText("You may see the name only")).toBeVisible();
+    await expect(detail(page).getByText("No permission to read this value")).toBeVisible();
     expect(await denials(), "nothing was asked for that is refused").toBe(before);
   } finally {
     // Other rules end the sessions, which this page would notice.
@@ -410,7 +410,7 @@ test("a viewer sees names of keys and who may read them @phone", async ({ page, 
     await open(page, `/clusters/${cluster.id}/keys`);
     await row(page, /^\/phone\//).click();
     await tree(page).getByTitle("/phone/a", { exact: true }).click();
-    await expect(detail(page).getByText("Your role sees names of keys and not what is in them.")).toBeVisible();
+    await expect(detail(page).getByText("Your role can list keys but cannot read values.")).toBeVisible();
     await expect(page.getByText("secret words")).toHaveCount(0);
     await expectNoSidewaysScroll(page);
     await shots(page, "keys-viewer");

@@ -8,7 +8,7 @@ import { logIn, open, shotsWideAndNarrow } from "./steps";
 /** More keys than one answer of the list has. */
 const MANY = 600;
 const base64 = (text: string) => Buffer.from(text).toString("base64");
-const detail = (page: Page) => page.getByRole("region", { name: "Chosen key" });
+const detail = (page: Page) => page.getByRole("region", { name: "Selected key" });
 const row = (page: Page, name: string) => page.getByRole("tree", { name: "Keys" }).getByTitle(name, { exact: true });
 
 test("no conflict is saved, a key that never was stays so, and one that no row shows is deleted unread", async ({ page, console: server, expectedTrouble }) => {
@@ -41,12 +41,12 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     await typed.fill('{"n": 2}');
     await put([["/race/a", '{"n": 3}']]);
     await page.keyboard.press("Control+s");
-    await expect(detail(page).getByText(/1 conflict is left/)).toBeVisible();
-    const over = detail(page).getByRole("button", { name: /^Save over rev/ });
+    await expect(detail(page).getByText(/1 conflict remains/)).toBeVisible();
+    const over = detail(page).getByRole("button", { name: /^Overwrite rev/ });
     await expect(over).toBeDisabled();
     await detail(page).getByLabel("Merged").fill('{"n": 4');
     await over.click();
-    await expect(detail(page).getByText(/^This is no JSON: /)).toBeVisible();
+    await expect(detail(page).getByText(/^Invalid JSON: /)).toBeVisible();
     await detail(page).getByRole("button", { name: "Save anyway" }).click();
     await expect(page.getByText(/^Saved \/race\/a at rev/)).toBeVisible();
 
@@ -55,8 +55,8 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     await typed.fill('{"n": 5}');
     await detail(page).getByRole("button", { name: "History" }).click();
     await detail(page).getByRole("row", { name: /"n": 1/ }).getByRole("button", { name: "Restore…" }).click();
-    await detail(page).getByRole("button", { name: "Restore it" }).click();
-    await expect(page.getByText(/^\/race\/a is again as it was at rev/)).toBeVisible();
+    await page.getByRole("dialog", { name: "Restore the value from rev" }).getByRole("button", { name: "Restore" }).click();
+    await expect(page.getByText(/^Restored \/race\/a to its value at rev/)).toBeVisible();
     await detail(page).getByRole("button", { name: "Value", exact: true }).click();
     await expect(typed).toHaveValue('{"n": 5}');
     await detail(page).getByRole("button", { name: "Cancel" }).click();
@@ -84,7 +84,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     const deleteSlowly = async () => {
       const come = await slowly("**/rpc/delete_key");
       await detail(page).getByRole("button", { name: "Delete", exact: true }).click();
-      await page.getByRole("button", { name: "Delete it" }).click();
+      await page.getByRole("dialog", { name: "Delete this key?" }).getByRole("button", { name: "Delete" }).click();
       await page.keyboard.press("Escape");
       return come;
     };
@@ -114,10 +114,10 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     const leases = page.getByRole("link", { name: "Leases", exact: true });
     const asked = page.getByRole("dialog", { name: "Unsaved changes" });
     await leases.click();
-    await asked.getByRole("button", { name: "Stay here" }).click();
+    await asked.getByRole("button", { name: "Keep editing" }).click();
     await expect(typed).toHaveValue("typed");
     await leases.click();
-    await asked.getByRole("button", { name: "Discard the changes" }).click();
+    await asked.getByRole("button", { name: "Discard changes" }).click();
     await expect(page.getByRole("region", { name: "Leases" })).toBeVisible();
     await page.getByRole("link", { name: "Keys", exact: true }).click();
     await row(page, "/slow/c").click();
@@ -125,11 +125,11 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     await detail(page).getByRole("button", { name: "Edit" }).click();
     await typed.fill("typed");
     await page.evaluate(() => history.back());
-    await asked.getByRole("button", { name: "Stay here" }).click();
+    await asked.getByRole("button", { name: "Keep editing" }).click();
     await expect(typed).toHaveValue("typed");
     await expect(page).toHaveURL(/\/keys\?key=\/slow\/c/);
     await page.evaluate(() => history.back());
-    await asked.getByRole("button", { name: "Discard the changes" }).click();
+    await asked.getByRole("button", { name: "Discard changes" }).click();
     await expect(page.getByRole("region", { name: "Leases" })).toBeVisible();
     await page.getByRole("link", { name: "Keys", exact: true }).click();
     await row(page, "/slow/c").click();
@@ -145,21 +145,21 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
 
     // A history without changes does not make the key one that is there.
     await open(page, `/clusters/${cluster}/keys?key=/never/was`);
-    await expect(detail(page).getByText("There is no such key")).toBeVisible();
+    await expect(detail(page).getByText("Key not found")).toBeVisible();
     const told = page.waitForResponse("**/rpc/key_history");
-    await detail(page).getByRole("button", { name: "See its history" }).click();
+    await detail(page).getByRole("button", { name: "View history" }).click();
     await told;
     await detail(page).getByRole("button", { name: "Value", exact: true }).click();
-    await expect(detail(page).getByText("Reading…")).toHaveCount(0);
-    await expect(detail(page).getByText("There is no such key")).toBeVisible();
+    await expect(detail(page).getByText("Loading…")).toHaveCount(0);
+    await expect(detail(page).getByText("Key not found")).toBeVisible();
 
     // The list has read no further than the first 500 of the folder.
     await page.context().clearCookies();
     await logIn(page, viewer);
     await open(page, `/clusters/${cluster}/keys?key=/blind/${MANY - 1}`);
-    await expect(detail(page).getByText("You may see the name only")).toBeVisible();
+    await expect(detail(page).getByText("No permission to read this value")).toBeVisible();
     await detail(page).getByRole("button", { name: "Delete", exact: true }).click();
-    await page.getByRole("button", { name: "Delete it" }).click();
+    await page.getByRole("dialog", { name: "Delete this key?" }).getByRole("button", { name: "Delete" }).click();
     await expect(page.getByText(`Deleted /blind/${MANY - 1}.`)).toBeVisible();
   } finally {
     // The page must not ask for a cluster that is gone, and other rules end its session.
@@ -191,7 +191,7 @@ test("CRLF text is edited as text and keeps its line endings, also through a mer
     await kv("put", { value: base64("a=1\r\nb=2\r\nc=7\r\n") });
     await detail(page).getByRole("button", { name: "Save", exact: true }).click();
     await expect(detail(page).getByLabel("Merged")).toHaveValue("a=9\nb=2\nc=7\n");
-    await detail(page).getByRole("button", { name: /^Save over rev/ }).click();
+    await detail(page).getByRole("button", { name: /^Overwrite rev/ }).click();
     await expect(page.getByText(/^Saved \/app.ini at rev/)).toBeVisible();
     expect((await kv("range", {})).kvs[0].value).toBe(base64("a=9\r\nb=2\r\nc=7\r\n"));
   } finally {

@@ -7,9 +7,9 @@ import { live, logIn, open, shotsWideAndNarrow } from "./steps";
 const base64 = (text: string) => Buffer.from(text).toString("base64");
 const tree = (page: Page) => page.getByRole("tree", { name: "Keys" });
 const row = (page: Page, name: string) => tree(page).getByTitle(name, { exact: true });
-const detail = (page: Page) => page.getByRole("region", { name: "Chosen key" });
+const detail = (page: Page) => page.getByRole("region", { name: "Selected key" });
 const menu = async (page: Page, entry: string) => {
-  await page.getByRole("button", { name: "Many keys" }).click();
+  await page.getByRole("button", { name: "Import / export" }).click();
   await page.getByRole("menuitem", { name: entry, exact: true }).click();
 };
 
@@ -27,7 +27,7 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
     await logIn(page, server.logins.operator);
     await open(page, `/clusters/${cluster}/keys`);
     await live(page);
-    await expect(page.locator(".keys-state").getByRole("status")).toContainText("index live");
+    await expect(page.locator(".keys-state").getByRole("status")).toContainText("key index up to date");
     await row(page, "/app/").click();
     await expect(row(page, "/app/deep/")).toBeVisible();
 
@@ -59,15 +59,15 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
     // Paused, the list stays as it is and says what came; then that is shown.
     await detail(page).getByRole("button", { name: "Pause" }).click();
     await put("/app/new", "while nobody read");
-    await expect(status).toHaveText("Paused, 1 change came since");
+    await expect(status).toHaveText("Paused, 1 change since pausing");
     await expect(changes.filter({ hasText: "while nobody read" })).toHaveCount(0);
-    await detail(page).getByRole("button", { name: "Continue" }).click();
+    await detail(page).getByRole("button", { name: "Resume" }).click();
     await expect(changes.filter({ hasText: "while nobody read" })).toBeVisible();
     await detail(page).getByRole("button", { name: "Stop watching" }).click();
     expect(listed, "the opened folder of the key at most").toBeLessThanOrEqual(1);
 
-    await menu(page, "Watch changes of all keys");
-    await expect(detail(page).getByRole("heading", { name: "Changes of all keys" })).toBeVisible();
+    await menu(page, "Watch all keys");
+    await expect(detail(page).getByRole("heading", { name: "Changes to all keys" })).toBeVisible();
     await expect(status).toContainText("Watching");
     await put("/other/c", "seen everywhere");
     await expect(changes.filter({ hasText: "seen everywhere" })).toBeVisible();
@@ -76,7 +76,7 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
     // Searched in the folder at hand, with a total.
     await row(page, "/other/").click();
     await page.getByLabel("Only in /other/").check();
-    await page.getByLabel("In values").check();
+    await page.getByLabel("Search values").check();
     await page.getByRole("searchbox", { name: "Search keys" }).fill("everywhere");
     const results = page.locator(".keys-results");
     // An answer that was not waited for is not shown when it comes.
@@ -91,23 +91,23 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
     const came = page.waitForResponse("**/rpc/search_keys");
     come();
     await came;
-    await expect(results.getByRole("status")).toHaveText("0 found · looked at 0 keys");
+    await expect(results.getByRole("status")).toHaveText("0 found · searched 0 keys");
     await page.getByRole("button", { name: "Search", exact: true }).click();
-    await expect(results.getByRole("status")).toHaveText(/^1 found · looked at 1 of 1 keys, \d+ B read$/);
+    await expect(results.getByRole("status")).toHaveText(/^1 found · searched 1 of 1 keys, \d+ B read$/);
     await page.keyboard.press("Escape");
 
     // The page was opened after all of this was written.
     await page.getByText("Filters", { exact: true }).click();
     await page.getByLabel("Only in /other/").uncheck();
-    await page.getByLabel("In values").uncheck();
-    await page.getByLabel("Changed", { exact: true }).selectOption({ label: "In the last hour" });
-    await expect(page.getByText(/^When keys changed is known since /)).toBeVisible();
+    await page.getByLabel("Search values").uncheck();
+    await page.getByLabel("Modified", { exact: true }).selectOption({ label: "In the last hour" });
+    await expect(page.getByText(/^Modification times are tracked from /)).toBeVisible();
     await page.getByRole("button", { name: "Search", exact: true }).click();
     await expect(results.getByRole("status")).toContainText("4 found");
     await page.keyboard.press("Escape");
 
-    await menu(page, "Scan sizes of values");
-    await expect(page.getByText(/^Sizes as seen/)).toBeVisible();
+    await menu(page, "Scan value sizes");
+    await expect(page.getByText(/^Sizes scanned/)).toBeVisible();
 
     // Another page and back by the plain link: the same key, among the same open folders.
     await row(page, "/app/deep/b").click();

@@ -46,7 +46,7 @@ test("the import shows the detected format and lets the user override it", async
   await expect(page.getByText("Line 1: the key cannot be decoded as base64.")).toBeVisible();
   await page.getByLabel("Decode", { exact: true }).selectOption("");
   await expect(page.getByText("Format: JSON map (selected)")).toBeVisible();
-  await expect(page.getByText("2 would be made", { exact: false })).toBeVisible();
+  await expect(page.getByText("2 to create", { exact: false })).toBeVisible();
 });
 
 test("many keys are imported, exported, deleted, copied and compared", async ({ page, console: server, expectedTrouble }) => {
@@ -72,13 +72,13 @@ test("many keys are imported, exported, deleted, copied and compared", async ({ 
     await expect(page.getByText(/^Line 17: /)).toBeVisible();
     await expectAccessible(page);
     await upload(page, records());
-    await expect(page.getByText(`${COUNT} would be made`, { exact: false })).toBeVisible();
+    await expect(page.getByText(`${COUNT} to create`, { exact: false })).toBeVisible();
     await shotsWideAndNarrow(page, "import-keys");
     await run(page, "Import", password);
     expect(await count(id)).toBe(COUNT);
 
     await open(page, `/clusters/${id}/keys?prefix=${encodeURIComponent("/many/")}`);
-    await page.getByRole("button", { name: "Many keys" }).click();
+    await page.getByRole("button", { name: "Import / export" }).click();
     // Another cluster comes while the menu is open: the page is not made anew for it.
     const entry = page.getByRole("menuitem", { name: "Export…" });
     await expect(entry).toBeVisible();
@@ -86,7 +86,7 @@ test("many keys are imported, exported, deleted, copied and compared", async ({ 
     await expect(entry).toBeVisible();
     await entry.click();
     const dialog = page.getByRole("dialog", { name: "Export keys" });
-    await dialog.getByLabel("Keys that start with (empty: all)").fill("/many/");
+    await dialog.getByLabel("Prefix (empty for all keys)").fill("/many/");
     await expectAccessible(page);
     const download = page.waitForEvent("download");
     await dialog.getByRole("link", { name: "Download" }).or(dialog.getByRole("button", { name: "Download" })).click();
@@ -105,16 +105,16 @@ test("many keys are imported, exported, deleted, copied and compared", async ({ 
 
     // What is missing here is there.
     await open(page, `/clusters/${id}/compare-keys?prefix=${encodeURIComponent("/many/")}`);
-    await page.getByLabel("With those of").selectOption({ label: "elsewhere" });
+    await page.getByLabel("Compare with").selectOption({ label: "elsewhere" });
     await page.getByRole("button", { name: "Compare", exact: true }).click();
-    await expect(page.getByText("0 only here · 100 only there · 0 differ · 150 the same")).toBeVisible();
+    await expect(page.getByText("0 only in source · 100 only in target · 0 different · 150 identical")).toBeVisible();
     await shotsWideAndNarrow(page, "compare-keys");
 
     // The file that the deletion kept puts them back.
     await open(page, `/clusters/${id}/keys`);
-    await page.getByRole("button", { name: "Many keys" }).click();
-    await page.getByRole("menuitem", { name: "Kept files…" }).click();
-    const kept = page.getByRole("dialog", { name: "Kept files of keys" });
+    await page.getByRole("button", { name: "Import / export" }).click();
+    await page.getByRole("menuitem", { name: "Saved files…" }).click();
+    const kept = page.getByRole("dialog", { name: "Saved key files" });
     await expect(kept.getByText(/before delete/i).first()).toBeVisible();
     await shotsWideAndNarrow(page, "kept-files");
   } finally {

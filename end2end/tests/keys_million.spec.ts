@@ -71,10 +71,10 @@ test("a million keys are indexed, scrolled through, searched and linked to @soak
 
     // It is usable before there is an index, and says how far that is.
     await expect(row(page, "/bench/")).toBeVisible();
-    await expect(page.getByRole("progressbar", { name: "Keys listed" })).toBeVisible();
+    await expect(page.getByRole("progressbar", { name: "Keys indexed" })).toBeVisible();
     const state = page.locator(".keys-state").getByRole("status");
-    await expect(state).toContainText(`${grouped(COUNT)} keys · index live`, { timeout: 120_000 });
-    await expect(page.getByRole("progressbar", { name: "Keys listed" })).toHaveCount(0);
+    await expect(state).toContainText(`${grouped(COUNT)} keys · key index up to date`, { timeout: 120_000 });
+    await expect(page.getByRole("progressbar", { name: "Keys indexed" })).toHaveCount(0);
 
     // Folders with exact counts; both pages of them.
     await expectRows(page, () => ({ name: "/bench/", number: grouped(COUNT), level: "1", position: "1", size: "1" }));
@@ -135,7 +135,7 @@ test("a million keys are indexed, scrolled through, searched and linked to @soak
     await expect(results.getByTitle(key(COUNT - 1), { exact: true })).toBeVisible();
 
     await open(page, `/clusters/${id}/keys?key=${encodeURIComponent(key(567_890))}`);
-    const detail = page.getByRole("region", { name: "Chosen key" });
+    const detail = page.getByRole("region", { name: "Selected key" });
     await expect(detail.getByRole("heading", { level: 2 })).toHaveText(key(567_890));
     await expect(detail.getByLabel("Value", { exact: true })).toHaveText(value(567_890));
     await expectAccessible(page);

@@ -28,45 +28,45 @@ test("hundreds of leases are paged, one is found by its id and ended with its ke
     await expect(leases).toHaveCount(100);
     await shotsWideAndNarrow(page, "leases");
 
-    const pages = page.getByRole("navigation", { name: "Pages of leases" });
+    const pages = page.getByRole("navigation", { name: "Lease pages" });
     for (const [press, words, count] of [["Next", "101 to 200", 100], ["Next", "201 to 250", 50], ["Previous", "101 to 200", 100]] as const) {
       await pages.getByRole("button", { name: press }).click();
       await expect(pages.getByRole("status")).toHaveText(`${words} of ${COUNT}`);
       await expect(leases).toHaveCount(count);
       await expect(leases.filter({ hasText: / left of 1 h/ })).toHaveCount(count);
-      await expect(leases.filter({ hasText: "has ended" })).toHaveCount(0);
+      await expect(leases.filter({ hasText: "expired" })).toHaveCount(0);
     }
 
     // The first one is on another page.
-    await panel.getByLabel("Find a lease by its ID").fill("nonsense");
+    await panel.getByLabel("Lease ID", { exact: true }).fill("nonsense");
     await panel.getByRole("button", { name: "Find" }).click();
     await expect(panel.getByText(/^Enter a lease ID in hexadecimal or decimal/)).toBeVisible();
-    await panel.getByLabel("Find a lease by its ID").fill(id(0).toString(16));
+    await panel.getByLabel("Lease ID", { exact: true }).fill(id(0).toString(16));
     await panel.getByRole("button", { name: "Find" }).click();
     await expect(leases.first()).toContainText("12 keys attached");
-    await leases.first().getByRole("button", { name: "Keep alive once" }).click();
+    await leases.first().getByRole("button", { name: "Renew" }).click();
     await expect(leases.first()).toContainText(/ left of 1 h/);
     await leases.first().getByRole("button", { name: "Revoke…" }).click();
-    const dialog = page.getByRole("dialog", { name: "Revoke a lease" });
-    await expect(dialog.getByText("12 keys will be deleted with it.", { exact: false })).toBeVisible();
-    await expect(dialog.getByRole("button", { name: "Revoke it" })).toBeDisabled();
-    await dialog.getByLabel("Type the number of keys to go on").fill("12");
-    await dialog.getByRole("button", { name: "Revoke it" }).click();
+    const dialog = page.getByRole("dialog", { name: "Revoke this lease?" });
+    await expect(dialog.getByText("12 keys will be deleted.", { exact: false })).toBeVisible();
+    await expect(dialog.getByRole("button", { name: "Revoke" })).toBeDisabled();
+    await dialog.getByLabel("Type the number of keys to confirm").fill("12");
+    await dialog.getByRole("button", { name: "Revoke" }).click();
     await expect(panel.getByRole("heading", { name: `${COUNT - 1} leases` })).toBeVisible();
     expect((await server.api.get(`/clusters/${cluster}/keys?prefix=/sessions/&limit=100`)).entries).toHaveLength(18);
 
     // A new one, and a key that is hung on it.
-    await panel.getByLabel("Seconds that a new lease lasts").fill("600");
+    await panel.getByLabel("New lease TTL (seconds)").fill("600");
     await panel.getByRole("button", { name: "Grant" }).click();
     await expect(leases.first()).toContainText(/ left of 10 min/);
     const granted = await leases.first().locator(".copy-id").getAttribute("title");
     await open(page, `/clusters/${cluster}/keys?key=/sessions/29`);
-    const key = page.getByRole("region", { name: "Chosen key" });
+    const key = page.getByRole("region", { name: "Selected key" });
     await key.getByRole("button", { name: "Edit" }).click();
-    await key.getByLabel("Lease", { exact: true }).selectOption({ label: "Another one…" });
-    await key.getByLabel("Id of the lease").fill(granted!);
+    await key.getByLabel("Lease", { exact: true }).selectOption({ label: "Attach another lease…" });
+    await key.getByLabel("Lease ID").fill(granted!);
     await key.getByRole("button", { name: "Save", exact: true }).click();
-    await expect(key.getByText(`lease ${granted} ends in`)).toBeVisible();
+    await expect(key.getByText(`lease ${granted} expires in`)).toBeVisible();
   } finally {
     // The page must not ask for a cluster that is gone.
     await page.goto("about:blank");
