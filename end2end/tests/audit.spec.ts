@@ -17,9 +17,9 @@ test("logins, refusals and changes appear, and can be filtered @phone", async ({
   await server.api.call("DELETE", `/hosts/${host.id}`);
 
   await logIn(page, server.logins.operator);
-  await page.getByRole("link", { name: "Audit" }).click();
-  await expect(page.getByRole("heading", { level: 1, name: "Audit" })).toBeVisible();
-  const trail = page.getByRole("table", { name: "Audit trail" });
+  await page.getByRole("link", { name: "Audit log" }).click();
+  await expect(page.getByRole("heading", { level: 1, name: "Audit log" })).toBeVisible();
+  const trail = page.getByRole("table", { name: "Audit log" });
   await expect(trail.getByRole("row", { name: new RegExp(`${name}.*session\\.login.*failed`) }).first()).toBeVisible();
   await expect(trail.getByRole("row", { name: new RegExp(`${name}.*session\\.login.*ok`) }).first()).toBeVisible();
   await expect(trail.getByRole("row", { name: new RegExp(`${server.logins.viewer.name}.*denied`) }).first()).toBeVisible();
@@ -28,14 +28,14 @@ test("logins, refusals and changes appear, and can be filtered @phone", async ({
   await shots(page, "audit", [trail.locator("time"), page.locator(".copy-box")]);
 
   // By keyboard: Enter in a field asks, and the URL keeps it.
-  await page.getByLabel("About").fill(host.name);
-  await page.getByLabel("What").fill("host.forget");
-  await page.getByLabel("What").press("Enter");
+  await page.getByLabel("Object", { exact: true }).fill(host.name);
+  await page.getByLabel("Action", { exact: true }).fill("host.forget");
+  await page.getByLabel("Action", { exact: true }).press("Enter");
   await expect(page).toHaveURL(new RegExp(`/audit\\?action=host\\.forget&object=${host.name}$`));
   await expect(trail.getByRole("row")).toHaveCount(2);
   await page.reload();
   await hydrated(page);
-  await expect(page.getByLabel("About")).toHaveValue(host.name);
+  await expect(page.getByLabel("Object", { exact: true })).toHaveValue(host.name);
   await expect(trail.getByRole("row")).toHaveCount(2);
 
   const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Export CSV" }).click()]);
@@ -46,7 +46,7 @@ test("logins, refusals and changes appear, and can be filtered @phone", async ({
 
   await page.getByLabel("Text").fill("nothing has this");
   await page.getByRole("button", { name: "Filter", exact: true }).click();
-  await expect(page.getByText("No row fits", { exact: true })).toBeVisible();
+  await expect(page.getByText("No matching events", { exact: true })).toBeVisible();
   await page.goBack();
   await expect(trail.getByRole("row")).toHaveCount(2);
   await expect(page.getByLabel("Text")).toHaveValue("");
@@ -63,8 +63,8 @@ test("a row that was changed behind the console's back is named @soak", async ({
   await fillLogin(page, login.name, login.password);
   await expect(page.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
   await hydrated(page);
-  await page.getByRole("link", { name: "Audit" }).click();
-  const trail = page.getByRole("table", { name: "Audit trail" });
+  await page.getByRole("link", { name: "Audit log" }).click();
+  const trail = page.getByRole("table", { name: "Audit log" });
   await expect(trail.getByRole("row")).toHaveCount(101);
   await page.getByRole("link", { name: "Older" }).click();
   await expect(page).toHaveURL(/\/audit\?before=\d+$/);
@@ -72,16 +72,16 @@ test("a row that was changed behind the console's back is named @soak", async ({
   await page.getByRole("link", { name: "Newest" }).click();
   await expect(page).toHaveURL(/\/audit$/);
 
-  const panel = page.getByRole("region", { name: "Is the trail whole?" });
+  const panel = page.getByRole("region", { name: "Audit log integrity" });
   const head = (await panel.locator(".copy-box code").innerText()).trim();
   expect(head).toMatch(/^v1:\d+:[0-9a-f]{64}$/);
-  await panel.getByLabel(/A head that you kept/).fill(head);
+  await panel.getByLabel(/Saved head/).fill(head);
   await panel.getByRole("button", { name: "Verify" }).click();
-  await expect(panel.getByRole("status")).toContainText(/The trail is whole: \d+ rows/);
+  await expect(panel.getByRole("status")).toContainText(/The audit log is intact: \d+ entries verified/);
 
   sql(freshConsole.dataDir, "DROP TRIGGER audit_is_append_only_update; UPDATE audit SET actor = 'nobody' WHERE seq = 5;");
   await panel.getByRole("button", { name: "Verify" }).click();
-  await expect(panel.getByRole("status")).toContainText("Row 5 does not fit");
+  await expect(panel.getByRole("status")).toContainText("Hash mismatch at entry 5:");
   expect(() => cli(["audit", "verify", "--data-dir", freshConsole.dataDir])).toThrow();
 });
 

@@ -18,7 +18,7 @@ async function addAndTrust(page: Page, lines: string[], hosts: LabHost[], elevat
     await page.getByLabel("Root access").selectOption({ label: elevation[0] });
     await page.getByLabel("sudo password").fill(elevation[1]);
   }
-  if (key) await page.getByLabel("Logs in with").selectOption({ label: key });
+  if (key) await page.getByLabel("SSH key", { exact: true }).selectOption({ label: key });
   await page.getByRole("button", { name: /^Add \d hosts?$/ }).click();
   await expect(page).toHaveURL(/\/hosts$/);
   for (const host of hosts) {
@@ -65,11 +65,11 @@ test("what is pasted, chosen and ticked before the page is live is kept, and is 
   await expect(page.getByRole("button", { name: "Add 1 host" })).toBeVisible();
   await expect(page.getByLabel("Root access")).toHaveValue("sudo_password");
   await expect(page.getByLabel("sudo password")).toBeVisible();
-  const destructive = page.getByLabel("May start destructive operations");
+  const destructive = page.getByLabel("Allow destructive operations");
   await early("/settings/tokens", () => destructive.check());
   // A list that follows from what is chosen shows that the page is at work.
-  await page.getByLabel("Ends").selectOption("never");
-  await expect(page.getByText("A token without an end stays good")).toBeVisible();
+  await page.getByLabel("Expires").selectOption("never");
+  await expect(page.getByText("stays valid until it is revoked")).toBeVisible();
   await expect(destructive).toBeChecked();
 });
 
@@ -99,7 +99,7 @@ test("wrong lines are named by their number, and kept for correction", async ({ 
   await field(page).fill(`${one.target} ${one.name}\nx;reboot\n# a comment\nops@${two.address}:99999\nops@$(id) a\nops@${two.address} a b c`);
   await page.getByRole("button", { name: /^Add/ }).click();
   await expect(field(page)).toHaveAttribute("aria-invalid", "true");
-  for (const complaint of [/Line 2: /, /Line 4: The port is a number from 1 to 65535/, /Line 5: /, /Line 6: Give a target and, if you like, one name/]) {
+  for (const complaint of [/Line 2: /, /Line 4: The port must be a number from 1 to 65535/, /Line 5: /, /Line 6: Enter an SSH target, optionally followed by one name/]) {
     await expect(field(page)).toHaveAccessibleDescription(complaint);
   }
   await shotsWideAndNarrow(page, "hosts-add-wrong");
@@ -110,7 +110,7 @@ test("wrong lines are named by their number, and kept for correction", async ({ 
   // What only the console knows is said at the line, too.
   await field(page).fill(`${one.target} ${one.name}\n\n${one.target} again`);
   await page.getByRole("button", { name: "Add 2 hosts" }).click();
-  await expect(field(page)).toHaveAccessibleDescription(/Line 3: .*stands here twice/);
+  await expect(field(page)).toHaveAccessibleDescription(/Line 3: .*is listed twice/);
   expect(await server.api.list("/hosts")).toEqual([]);
 });
 
@@ -122,12 +122,12 @@ test("hosts are compared, trusted, checked, renamed and forgotten", async ({ pag
   const [one] = wipedHosts;
   await toHost(page, one.name);
   await checkNow(page);
-  await expect(page.getByText("Facts are fresh")).toBeVisible();
+  await expect(page.getByText("Host facts updated")).toBeVisible();
   const checks = page.getByRole("region", { name: "Checks" });
-  await expect(checks).toContainText(/\d+ fine/);
+  await expect(checks).toContainText(/\d+ passed/);
   await expect(page.getByRole("region", { name: "Facts" })).toContainText("Debian");
   await expect(page.getByRole("region", { name: "Facts" })).toContainText("sudo without a password");
-  await expect(page.getByRole("region", { name: "Facts" })).toContainText(/mean .*worst .*synced 2 KiB writes/);
+  await expect(page.getByRole("region", { name: "Facts" })).toContainText(/mean .*max .*synced 2 KiB writes/);
   await shotsWideAndNarrow(page, "host");
 
   await page.getByRole("button", { name: "Edit", exact: true }).click();
@@ -136,8 +136,8 @@ test("hosts are compared, trusted, checked, renamed and forgotten", async ({ pag
   await edit.getByRole("button", { name: "Save" }).click();
   await expect(page.getByRole("heading", { level: 1, name: "renamed" })).toBeVisible();
 
-  await page.getByRole("button", { name: "Forget…" }).click();
-  await page.getByRole("dialog", { name: "Forget this host?" }).getByRole("button", { name: "Forget", exact: true }).click();
+  await page.getByRole("button", { name: "Remove from console…" }).click();
+  await page.getByRole("dialog", { name: "Remove this host from the console?" }).getByRole("button", { name: "Remove", exact: true }).click();
   await expect(page).toHaveURL(/\/hosts$/);
   await expect(page.getByRole("link", { name: wipedHosts[1].name })).toBeVisible();
   await expect(page.getByRole("link", { name: "renamed" })).toHaveCount(0);
@@ -159,7 +159,7 @@ test("a sudo password: wrong, refused, right @soak", async ({ page, console: ser
   await addAndTrust(page, [`opspw@${one.address} ${one.name}`], [one], ["sudo with a password", "not-the-password"]);
   await toHost(page, one.name);
   await checkNow(page);
-  await expect(page.getByText(/sudo did not accept the kept password of opspw/).first()).toBeVisible();
+  await expect(page.getByText(/sudo rejected the stored password of opspw/).first()).toBeVisible();
   await shots(page, "host-sudo-wrong");
   await page.getByRole("button", { name: "Edit", exact: true }).click();
   const edit = page.getByRole("dialog", { name: "Edit host" });
@@ -168,8 +168,8 @@ test("a sudo password: wrong, refused, right @soak", async ({ page, console: ser
   await edit.getByRole("button", { name: "Save" }).click();
   await expect(edit).toBeHidden();
   await checkNow(page);
-  await expect(page.getByText("Facts are fresh")).toBeVisible();
-  await expect(page.getByRole("region", { name: "Facts" })).toContainText("sudo, password kept sealed");
+  await expect(page.getByText("Host facts updated")).toBeVisible();
+  await expect(page.getByRole("region", { name: "Facts" })).toContainText("sudo, password stored encrypted");
   expect(await page.content()).not.toContain("lab-opspw");
 
   // The next login does not know the key that was imported for it, until its own password, given once, puts that there.
@@ -179,17 +179,17 @@ test("a sudo password: wrong, refused, right @soak", async ({ page, console: ser
   await form.getByLabel("Name").fill("imported");
   await form.getByLabel("Private key").fill(pem);
   await form.getByRole("button", { name: "Import" }).click();
-  await expect(page.getByRole("region", { name: "Other SSH keys" })).toContainText("no host is entered with it");
+  await expect(page.getByRole("region", { name: "Other SSH keys" })).toContainText("not used by any host");
   await addAndTrust(page, [`guest@${two.address} ${two.name}`], [two], undefined, "imported");
   await toHost(page, two.name);
-  await expect(page.getByText(/the login guest does not accept the key SHA256:/).first()).toBeVisible({ timeout: 20_000 });
-  await page.getByRole("button", { name: "Put key there…" }).click();
-  const place = page.getByRole("dialog", { name: "Put the key there" });
-  await place.getByLabel("Password of the login").fill("lab-guest");
-  await place.getByRole("button", { name: "Put it there" }).click();
-  await expect(page.getByText("The key is in guest's authorized_keys now")).toBeVisible();
+  await expect(page.getByText(/permission denied for guest with the key SHA256:/).first()).toBeVisible({ timeout: 20_000 });
+  await page.getByRole("button", { name: "Install SSH key…" }).click();
+  const place = page.getByRole("dialog", { name: "Install SSH key" });
+  await place.getByLabel("SSH password").fill("lab-guest");
+  await place.getByRole("button", { name: "Install key" }).click();
+  await expect(page.getByText("Key added to guest's authorized_keys")).toBeVisible();
   await checkNow(page);
-  await expect(page.getByText(/sudo (does not let guest become root|asks guest for a password)/).first()).toBeVisible();
+  await expect(page.getByText(/sudo (does not allow guest to become root|requires a password for guest)/).first()).toBeVisible();
 });
 
 test("a closed port and a changed key stop everything for that host, in words @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
@@ -202,7 +202,7 @@ test("a closed port and a changed key stop everything for that host, in words @s
   await page.getByRole("button", { name: "Add 1 host" }).click();
   const card = page.locator("section.note", { hasText: two.name });
   await expect(card).toContainText(/refused the connection; check the port/);
-  await card.getByRole("button", { name: "Try again" }).click();
+  await card.getByRole("button", { name: "Retry" }).click();
   await expect(card).toContainText(/refused the connection/);
 
   // The same address, another machine.
@@ -211,7 +211,7 @@ test("a closed port and a changed key stop everything for that host, in words @s
   noteUsed([one.number]);
   await toHost(page, one.name);
   await checkNow(page);
-  const warning = page.locator("section.note", { hasText: "another key than the trusted one" });
+  const warning = page.locator("section.note", { hasText: "The host key has changed" });
   await expect(warning).toBeVisible();
   const shown = await warning.locator(".fingerprints code").allInnerTexts();
   for (const fingerprint of shown) expect([...before, ...fingerprints(one.number)]).toContain(fingerprint);
@@ -226,7 +226,7 @@ test("a closed port and a changed key stop everything for that host, in words @s
   await page.getByRole("button", { name: `Trust the new key of ${one.name}` }).click();
   await expect(warning).toHaveCount(0);
   await checkNow(page);
-  await expect(page.getByText("Facts are fresh")).toBeVisible();
+  await expect(page.getByText("Host facts updated")).toBeVisible();
 });
 
 test("known_hosts lines and an authority spare the comparing @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
@@ -236,10 +236,10 @@ test("known_hosts lines and an authority spare the comparing @soak", async ({ pa
   await open(page, "/hosts/add");
   authorize([one.number, two.number], await page.locator("code", { hasText: /^ssh-ed25519 / }).innerText());
   await field(page).fill(`${one.target} ${one.name}\n${two.target} ${two.name}`);
-  const lines = page.getByLabel("known_hosts lines");
+  const lines = page.getByLabel("known_hosts entries");
   await lines.fill(`nonsense\n${knownHosts(one.number)}`);
   await page.getByRole("button", { name: "Add 2 hosts" }).click();
-  await expect(lines).toHaveAccessibleDescription(/Line 1: it is not/);
+  await expect(lines).toHaveAccessibleDescription(/Line 1: expected the known_hosts format/);
   await expect(field(page)).toHaveAttribute("aria-invalid", "false");
   await shotsWideAndNarrow(page, "hosts-add-known-hosts");
 
@@ -249,40 +249,40 @@ test("known_hosts lines and an authority spare the comparing @soak", async ({ pa
   await page.getByRole("button", { name: "Add 2 hosts" }).click();
   await expect(page).toHaveURL(/\/hosts$/);
   await expect(badge(page, one.name)).toHaveText(/Ready|: /, { timeout: 20_000 });
-  const warning = page.locator("section.note", { hasText: "another key than the pasted known_hosts lines" });
+  const warning = page.locator("section.note", { hasText: "does not match the pasted known_hosts lines" });
   await expect(warning).toContainText(two.name);
   await shotsWideAndNarrow(page, "hosts-another-key-than-lines");
 
-  await page.getByRole("button", { name: "Compare with known_hosts lines…" }).click();
-  const compare = page.getByRole("dialog", { name: "Compare with known_hosts lines" });
-  await compare.getByLabel("known_hosts lines").fill(ofOne.replaceAll(one.address, "10.9.9.9"));
-  await compare.getByRole("button", { name: "Compare" }).click();
-  await expect(compare.getByLabel("known_hosts lines")).toHaveAccessibleDescription(/None of these lines names one of the hosts/);
+  await page.getByRole("button", { name: "Verify with known_hosts…" }).click();
+  const compare = page.getByRole("dialog", { name: "Verify host keys with known_hosts" });
+  await compare.getByLabel("known_hosts entries").fill(ofOne.replaceAll(one.address, "10.9.9.9"));
+  await compare.getByRole("button", { name: "Verify" }).click();
+  await expect(compare.getByLabel("known_hosts entries")).toHaveAccessibleDescription(/None of these lines matches a host/);
   await shotsWideAndNarrow(page, "hosts-compare-lines");
   await compare.getByRole("button", { name: "Cancel" }).click();
 
   const authority = certify(two.number);
   await open(page, "/settings/ssh-key");
-  const form = page.getByRole("region", { name: "Trust a host authority" });
+  const form = page.getByRole("region", { name: "Add a host certificate authority" });
   await form.getByLabel("Name").fill("corp");
-  await form.getByLabel("Vouches for").fill("10.77.*");
+  await form.getByLabel("Host patterns").fill("10.77.*");
   await form.getByLabel("Public key").fill(authority);
-  await form.getByRole("button", { name: "Trust it" }).click();
-  const authorities = page.getByRole("region", { name: "Host authorities" });
-  await expect(authorities).toContainText("Vouches for 10.77.*");
+  await form.getByRole("button", { name: "Add host CA" }).click();
+  const authorities = page.getByRole("region", { name: "Host certificate authorities" });
+  await expect(authorities).toContainText("Valid for 10.77.*");
   await toHost(page, two.name);
-  await expect(page.getByRole("region", { name: "Facts" })).toContainText("the certificate of a host authority", { timeout: 20_000 });
+  await expect(page.getByRole("region", { name: "Facts" })).toContainText("Host CA certificate", { timeout: 20_000 });
   await expect(page.getByRole("region", { name: "Facts" })).toContainText("Debian", { timeout: 20_000 });
   await open(page, "/settings/ssh-key");
-  await expect(authorities).toContainText(`trusts ${two.name}`);
+  await expect(authorities).toContainText(`used by ${two.name}`);
   await shotsWideAndNarrow(page, "host-authorities");
 
   await authorities.getByRole("button", { name: "Remove corp…" }).click();
-  const sure = page.getByRole("dialog", { name: "Trust corp no more?" });
-  await expect(sure).toContainText(`1 host is trusted by it: ${two.name}`);
+  const sure = page.getByRole("dialog", { name: "Remove host CA corp?" });
+  await expect(sure).toContainText(`1 host is trusted through this CA: ${two.name}`);
   await shotsWideAndNarrow(page, "host-authority-removed");
   await sure.getByRole("button", { name: "Remove" }).click();
-  await expect(authorities).toContainText("None: the keys of each host are compared");
+  await expect(authorities).toContainText("No host certificate authorities");
   await open(page, "/hosts");
   await expect(page.getByRole("button", { name: `Trust ${two.name}` })).toBeVisible();
 });

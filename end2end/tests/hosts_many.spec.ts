@@ -37,34 +37,34 @@ test("many hosts are added, trusted, looked at, found, grouped and labelled @soa
   await expect(page).toHaveURL(/\/hosts$/);
   await live(page);
   await expect(rows(page)).toHaveCount(ALL);
-  const waiting = page.getByRole("link", { name: /^key waits \d+$/ });
-  await expect(waiting).toHaveText(`key waits ${3 * PORTS}`, { timeout: 120_000 });
+  const waiting = page.getByRole("link", { name: /^host key not trusted \d+$/ });
+  await expect(waiting).toHaveText(`host key not trusted ${3 * PORTS}`, { timeout: 120_000 });
   await expect(page.locator("section.note")).toHaveCount(8);
-  await expect(page.getByText(/^\d+ hosts more wait; they follow as these are decided\.$/)).toBeVisible();
+  await expect(page.getByText(/^Verification is pending for another \d+ hosts, shown after you verify these\.$/)).toBeVisible();
 
-  await page.getByRole("button", { name: "Compare with known_hosts lines…" }).click();
-  const paste = page.getByRole("dialog", { name: "Compare with known_hosts lines" });
-  await paste.getByLabel("known_hosts lines").fill(knownHosts(wipedHosts));
-  await paste.getByRole("button", { name: /Compare/ }).click();
+  await page.getByRole("button", { name: "Verify with known_hosts…" }).click();
+  const paste = page.getByRole("dialog", { name: "Verify host keys with known_hosts" });
+  await paste.getByLabel("known_hosts entries").fill(knownHosts(wipedHosts));
+  await paste.getByRole("button", { name: /Verify/ }).click();
   await expect(waiting).toHaveCount(0, { timeout: 60_000 });
 
   // All of them are looked at by themselves now; asked for again, it can be followed and cancelled.
   await page.getByRole("button", { name: "Check all" }).click();
-  const progress = page.getByRole("progressbar", { name: "Hosts looked at" });
+  const progress = page.getByRole("progressbar", { name: "Hosts checked" });
   await expect(progress).toBeVisible();
-  await expect(page.getByText(new RegExp(`^\\d+ of ${ALL} hosts looked at`))).toBeVisible();
+  await expect(page.getByText(new RegExp(`^\\d+ of ${ALL} hosts checked`))).toBeVisible();
   await page.getByRole("button", { name: "Cancel" }).click();
-  await expect(page.getByText(new RegExp(`^Cancelled: \\d+ of ${ALL} hosts looked at`))).toBeVisible();
+  await expect(page.getByText(new RegExp(`^Cancelled: \\d+ of ${ALL} hosts checked`))).toBeVisible();
   await expect(progress).toHaveCount(0);
   await shots(page, "hosts-many-checked");
 
   const wrong = page.getByRole("list", { name: "Not ready" });
   await expect(wrong.getByRole("link", { name: `selinux ${PORTS}` })).toBeVisible({ timeout: 180_000 });
-  await expect(wrong.getByRole("link", { name: "no way in 4" })).toBeVisible();
+  await expect(wrong.getByRole("link", { name: "SSH connection failed 4" })).toBeVisible();
   await wrong.getByRole("link", { name: `selinux ${PORTS}` }).click();
   await expect(page).toHaveURL(/\?q=check%3Dselinux$/);
   await expect(rows(page)).toHaveCount(PORTS);
-  await expect(page.getByText(`The filter leaves out ${ALL - PORTS} hosts.`)).toBeVisible();
+  await expect(page.getByText(`${ALL - PORTS} hosts hidden by the filter.`)).toBeVisible();
 
   await filter(page).fill("db rack= 3001");
   await expect(rows(page)).toHaveCount(3);
@@ -81,7 +81,7 @@ test("many hosts are added, trusted, looked at, found, grouped and labelled @soa
   await shotsWideAndNarrow(page, "hosts-many-label");
   await label.getByRole("button", { name: "Label", exact: true }).click();
   await expect(label).toBeHidden();
-  await expect(page.getByText("3 hosts labelled anew")).toBeVisible();
+  await expect(page.getByText("Labels updated on 3 hosts")).toBeVisible();
   await page.reload();
   await expect(filter(page)).toHaveValue("db rack= 3001");
   await expect(rows(page)).toHaveCount(0);
@@ -108,13 +108,13 @@ test("a host tells what happened to it, live @soak", async ({ page, console: ser
   await open(page, `/hosts/${host.id}`);
   await live(page);
   const history = page.getByRole("region", { name: "History" });
-  await expect(history.getByRole("listitem")).toHaveText([/Its key was trusted: SHA256:.* by token:e2e-admin/, /It was added as ops@/]);
+  await expect(history.getByRole("listitem")).toHaveText([/Host key trusted: SHA256:.* by token:e2e-admin/, /Added as ops@/]);
 
   await page.getByRole("button", { name: "Labels…" }).click();
   const labels = page.getByRole("dialog", { name: "Labels" });
   await labels.getByLabel("Labels").fill("rack");
   await labels.getByRole("button", { name: "Save" }).click();
-  await expect(labels.getByText("write key=value")).toBeVisible();
+  await expect(labels.getByText("use key=value")).toBeVisible();
   await labels.getByLabel("Labels").fill("rack=4a env=prod");
   await labels.getByRole("button", { name: "Save" }).click();
   await expect(page.getByRole("list", { name: "Labels" })).toHaveText("env=prodrack=4a");
@@ -127,7 +127,7 @@ test("a host tells what happened to it, live @soak", async ({ page, console: ser
   await running;
   await expect(history.getByRole("listitem").first()).toContainText("done");
   await page.getByRole("button", { name: "Check now" }).click();
-  await expect(history.getByRole("listitem").first()).toContainText("etcd 3.5.16 is installed");
+  await expect(history.getByRole("listitem").first()).toContainText("etcd 3.5.16 installed");
   await shotsWideAndNarrow(page, "host-history");
   await operation.click();
   await expect(page).toHaveURL(/\/operations\/op-/);

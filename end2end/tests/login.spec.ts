@@ -31,7 +31,7 @@ test("who guesses is slowed down and told for how long", async ({ page, expected
     expect((await answered).status()).toBe(401);
   }
   await fillLogin(page, name, "one guess more");
-  await expect(page.getByRole("alert")).toContainText(/Too many tries; try again in \d+ seconds?/);
+  await expect(page.getByRole("alert")).toContainText(/Too many attempts; try again in \d+ seconds?/);
 });
 
 test("logs in, sees the clusters page, logs out @phone", async ({ page, console: server }) => {
@@ -67,34 +67,34 @@ test("a login, an invitation, and a second factor that the console asks of every
   const { code } = (await api.post("/users", { name: "anna", role: "operator" })) as { code: string };
 
   await open(page, `${url}/settings/users`);
-  const policy = page.getByRole("region", { name: "Login", exact: true });
-  await policy.getByLabel("A second factor is required for").selectOption("everyone");
+  const policy = page.getByRole("region", { name: "Login policy", exact: true });
+  await policy.getByLabel("Require two-factor authentication for").selectOption("everyone");
   await policy.getByRole("button", { name: "Save" }).click();
   // Whoever thinks better of it leaves no password behind for the next one at this tab.
-  const asked = page.getByRole("dialog", { name: "Your password again" });
+  const asked = page.getByRole("dialog", { name: "Confirm your password" });
   await asked.getByLabel("Password", { exact: true }).fill(password);
-  await asked.getByRole("button", { name: "Not now" }).click();
+  await asked.getByRole("button", { name: "Cancel" }).click();
   await expect(asked).toBeHidden();
   await policy.getByRole("button", { name: "Save" }).click();
   await expect(asked.getByLabel("Password", { exact: true })).toHaveValue("");
   await reauthenticate(page, password);
-  await expect(page.getByText("Saved; it counts at each next login")).toBeVisible();
+  await expect(page.getByText("Saved. Applies from each user's next login.")).toBeVisible();
   const theirs = await (await browser.newContext({ baseURL: url })).newPage();
   await open(theirs, `/invite#${code}`);
   await shotsWideAndNarrow(theirs, "redeem-invite");
   await theirs.getByLabel("Password", { exact: true }).fill(PASSWORD);
   await theirs.getByRole("button", { name: "Set the password and log in" }).click();
-  await expect(theirs.getByRole("heading", { name: "Set up a second factor" })).toBeVisible();
+  await expect(theirs.getByRole("heading", { name: "Set up two-factor authentication" })).toBeVisible();
   await shotsWideAndNarrow(theirs, "login-enrol");
   const key = await theirs.locator(".copy-box code").innerText();
-  await theirs.getByLabel("Code").fill(totp(key));
+  await theirs.getByLabel("Code", { exact: true }).fill(totp(key));
   await theirs.getByRole("button", { name: "Confirm" }).click();
-  await theirs.getByRole("button", { name: "I have kept them" }).click();
+  await theirs.getByRole("button", { name: "I have saved these codes" }).click();
   await expect(theirs.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
 
   await theirs.context().clearCookies();
   await logInWith(theirs, "anna", totp(key, -5));
-  await expect(theirs.getByText("This code is not right")).toBeVisible();
+  await expect(theirs.getByText("The code is incorrect")).toBeVisible();
   await shotsWideAndNarrow(theirs, "login-code");
   await logInWith(theirs, "anna", totp(key, 1));
   await onClusters(theirs);
@@ -108,7 +108,7 @@ test("a session that was ended elsewhere leaves the page readable and says so", 
   await other.getByRole("button", { name: server.logins.viewer.name }).click();
   await other.getByRole("menuitem", { name: "Log out" }).click();
   await expect(other).toHaveURL(/\/login/);
-  await expect(page.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+  await expect(page.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
   await expect(page.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
 });
 
@@ -124,7 +124,7 @@ test("a page whose user gets other rules for keys goes on being told what happen
     const other = [{ cluster: null, prefix: "/team/", read: true, write: false, delete: false }];
     await Promise.all([page.waitForRequest(/\/events/), rules(other)]);
     await live(page);
-    await expect(page.getByText("Your session ended")).toHaveCount(0);
+    await expect(page.getByText("Your session has ended")).toHaveCount(0);
   } finally {
     await rules([]);
   }

@@ -34,24 +34,24 @@ test("single sign-on is set up, tried, used, proved anew and lost with the group
     await expect(panel.locator(".copy-box code")).toHaveText(`${url}/login/oidc/callback`);
 
     // What is wrong is said at its field, by the provider's own word.
-    await panel.getByLabel("People may log in with it").check();
+    await panel.getByLabel("Enable single sign-on").check();
     await panel.getByLabel("Issuer").fill(provider.issuer);
     await panel.getByLabel("Client ID").fill(CLIENT.id);
     await panel.getByLabel("Client secret").fill("not the secret");
     await panel.getByLabel("Roles by group").fill("etcd-admins admin");
-    await panel.getByRole("button", { name: "Try it" }).click();
+    await panel.getByRole("button", { name: "Test connection" }).click();
     await expect(panel.getByLabel("Roles by group")).toHaveAccessibleDescription(/Line 1/);
     await panel.getByLabel("Roles by group").fill("etcd-admins = admin");
-    await panel.getByRole("button", { name: "Try it" }).click();
-    await expect(panel.getByLabel("Client secret")).toHaveAccessibleDescription(/client secret is not right/);
+    await panel.getByRole("button", { name: "Test connection" }).click();
+    await expect(panel.getByLabel("Client secret")).toHaveAccessibleDescription(/rejected the client ID or client secret/);
     await panel.getByLabel("Client secret").fill(CLIENT.secret);
     await panel.getByLabel("Button text").fill(BUTTON);
-    await panel.getByRole("button", { name: "Try it" }).click();
-    await expect(panel.getByText("It knows the client ID and the secret")).toBeVisible();
+    await panel.getByRole("button", { name: "Test connection" }).click();
+    await expect(panel.getByText("Client ID and secret accepted")).toBeVisible();
     await shotsWideAndNarrow(page, "single-sign-on");
     await panel.getByRole("button", { name: "Save" }).click();
     await reauthenticate(page, password);
-    await expect(page.getByText("Saved; it counts at each next login")).toBeVisible();
+    await expect(page.getByText("Saved. Applies from each user's next login.")).toBeVisible();
 
     const theirs = await (await browser.newContext({ baseURL: url })).newPage();
     await open(theirs, "/login?next=/hosts");
@@ -62,32 +62,32 @@ test("single sign-on is set up, tried, used, proved anew and lost with the group
 
     // Something destructive: the provider stands for the password, in a tab of its own, and the page goes on by itself.
     await open(theirs, "/settings");
-    await expect(theirs.getByText("your password is the provider's")).toBeVisible();
-    const factor = theirs.getByRole("region", { name: "Second factor" });
+    await expect(theirs.getByText("Your identity provider manages your password")).toBeVisible();
+    const factor = theirs.getByRole("region", { name: "Two-factor authentication" });
     await factor.getByRole("button", { name: "Set up…" }).click();
-    const dialog = theirs.getByRole("dialog", { name: "Confirm that it is you" });
+    const dialog = theirs.getByRole("dialog", { name: "Confirm your identity" });
     await shotsWideAndNarrow(theirs, "you-again");
     const opened = theirs.context().waitForEvent("page");
-    await dialog.getByRole("link", { name: "Log in again at the provider" }).click();
+    await dialog.getByRole("link", { name: "Reauthenticate with single sign-on" }).click();
     const tab = await opened;
     await answer(tab, "anna");
-    await expect(tab.getByText("Go back to where you came from")).toBeVisible();
+    await expect(tab.getByText("You can close this tab")).toBeVisible();
     await hydrated(tab);
     await tab.close();
-    await expect(factor.getByRole("img", { name: /The key as a picture/ })).toBeVisible();
+    await expect(factor.getByRole("img", { name: /QR code for the key/ })).toBeVisible();
 
     // Nobody is taken for somebody else because of a name, and whoever refuses at the provider hears so.
     const strangers = await (await browser.newContext({ baseURL: url })).newPage();
     await open(strangers, "/login");
     await strangers.getByRole("link", { name: BUTTON }).click();
     await answer(strangers, "root");
-    await expect(strangers.getByRole("alert").first()).toContainText("There is another user root here");
+    await expect(strangers.getByRole("alert").first()).toContainText("A user named root already exists");
     await strangers.context().close();
     const refuses = await (await browser.newContext({ baseURL: url })).newPage();
     await open(refuses, "/login");
     await refuses.getByRole("link", { name: BUTTON }).click();
     await answer(refuses, "anna", "Refuse");
-    await expect(refuses.getByRole("alert").first()).toContainText("The provider did not let you in");
+    await expect(refuses.getByRole("alert").first()).toContainText("The provider denied access");
     await shotsWideAndNarrow(refuses, "login-refused-by-provider");
     await refuses.context().close();
 
@@ -97,13 +97,13 @@ test("single sign-on is set up, tried, used, proved anew and lost with the group
     await open(late, "/login");
     await late.getByRole("link", { name: BUTTON }).click();
     await answer(late, "anna");
-    await expect(late.getByRole("alert").first()).toContainText("You are in no group that may use this console");
+    await expect(late.getByRole("alert").first()).toContainText("None of your groups has access to this console");
     await late.context().close();
-    await expect(theirs.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+    await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
     await theirs.context().close();
     await open(page, `${url}/settings/users`);
     const users = page.getByRole("table", { name: "Users", exact: true });
-    await expect(users.getByRole("row", { name: /anna/ })).toContainText("admin by single sign-on");
+    await expect(users.getByRole("row", { name: /anna/ })).toContainText("admin via single sign-on");
   } finally {
     await provider.stop();
   }
@@ -114,7 +114,7 @@ test("the page of single sign-on works on a phone, and a viewer does not see it 
   await logIn(page, server.logins.admin);
   await open(page, "/settings/single-sign-on");
   await expectNoSidewaysScroll(page);
-  await expect(page.getByLabel("People may log in with it")).not.toBeChecked();
+  await expect(page.getByLabel("Enable single sign-on")).not.toBeChecked();
   await page.context().clearCookies();
   await logIn(page, server.logins.viewer);
   await open(page, "/settings");

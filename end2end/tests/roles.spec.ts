@@ -8,9 +8,9 @@ const OFFERED: Record<string, Role[]> = {
   "Add hosts": ["admin"],
   "Check now": ["operator", "admin"],
   "Edit": ["admin"],
-  "Forget…": ["admin"],
-  "Forget cluster…": ["admin"],
-  "Audit": ["operator", "admin"],
+  "Remove from console…": ["admin"],
+  "Actions > Remove from console…": ["admin"],
+  "Audit log": ["operator", "admin"],
   "Users": ["admin"],
 };
 
@@ -27,6 +27,16 @@ for (const role of ROLES) {
       for (const name of Object.keys(OFFERED)) {
         const there = page.getByRole("button", { name, exact: true }).or(page.getByRole("link", { name, exact: true }));
         if ((await there.count()) > 0) offered.add(name);
+      }
+      const actions = page.locator(".page-actions").getByRole("button", { name: "Actions", exact: true });
+      if ((await actions.count()) > 0) {
+        await actions.click();
+        const menu = page.getByRole("menu", { name: "Actions" });
+        await expect(menu).toBeVisible();
+        for (const item of await menu.getByRole("menuitem").allInnerTexts()) {
+          const name = `Actions > ${item}`;
+          if (name in OFFERED) offered.add(name);
+        }
       }
     }
     expect([...offered].sort()).toEqual(Object.keys(OFFERED).filter((name) => OFFERED[name].includes(role)).sort());
@@ -67,7 +77,7 @@ test("a page that a role may not see says so", async ({ page, console: server, e
   await logIn(page, server.logins.viewer);
   for (const path of ["/audit", "/settings/users"]) {
     await open(page, path);
-    await expect(page.getByRole("heading", { name: "Not allowed" })).toBeVisible();
+    await expect(page.getByRole("heading", { name: "Permission denied" })).toBeVisible();
   }
 });
 
@@ -97,12 +107,12 @@ test("an admin invites a user, who chooses a password with the one-time link", a
   await expect(theirs.getByRole("button", { name: `${name} operator` })).toBeVisible();
 
   // Disabled: the open page ends, and the login with it.
-  await page.getByRole("row", { name: new RegExp(name) }).getByRole("button", { name: "Change" }).click();
-  await page.getByRole("dialog", { name: `Change ${name}` }).getByRole("button", { name: "Disable" }).click();
+  await page.getByRole("row", { name: new RegExp(name) }).getByRole("button", { name: "Edit" }).click();
+  await page.getByRole("dialog", { name: `Edit ${name}` }).getByRole("button", { name: "Disable" }).click();
   const row = page.getByRole("row", { name: new RegExp(name) });
   await reauthenticateIfAsked(page, row.filter({ hasText: "disabled" }), server.logins.admin.password);
   await expect(row).toContainText("disabled");
-  await expect(theirs.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+  await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
   await theirs.goto(`${server.url}/login`);
   await hydrated(theirs);
   await fillLogin(theirs, name, "seven slow rivers bend");

@@ -17,14 +17,14 @@ test("you, the SSH key, the first hosts: from the one-time link to hosts that wa
   const link = await setupLink(freshConsole.dataDir);
   await page.goto(freshConsole.url);
   await expect(page).toHaveURL(/\/setup$/);
-  const step = page.getByRole("list", { name: "Set-up" }).locator("[aria-current=step]");
+  const step = page.getByRole("list", { name: "Setup" }).locator("[aria-current=step]");
 
   await page.goto("about:blank");
   await page.goto(link);
   await hydrated(page);
   // The code leaves the address bar (and the history) at once.
   await expect(page).toHaveURL(/\/setup$/);
-  await expect(step).toHaveText("You");
+  await expect(step).toHaveText("Admin account");
   await expectNoSidewaysScroll(page);
   await shotsWideAndNarrow(page, "setup");
   await page.getByLabel("Name").fill("anna");
@@ -33,7 +33,7 @@ test("you, the SSH key, the first hosts: from the one-time link to hosts that wa
 
   await expect(page).toHaveURL(/\/hosts\/add\?first=1$/);
   await hydrated(page);
-  await expect(step).toHaveText("The console's SSH key");
+  await expect(step).toHaveText("Console SSH key");
   await expect(page.getByText("master.key")).toBeVisible();
   const key = await page.locator("code", { hasText: /^ssh-ed25519 / }).innerText();
   await expectNoSidewaysScroll(page);
@@ -62,7 +62,7 @@ test("a used code is worth nothing", async ({ page, freshConsole, expectedTroubl
   await page.context().clearCookies();
   const again = await redeem("eve");
   expect(again.status()).toBeGreaterThanOrEqual(400);
-  expect((await again.json()).fields).toEqual([expect.objectContaining({ field: "code", message: expect.stringContaining("used already") })]);
+  expect((await again.json()).fields).toEqual([expect.objectContaining({ field: "code", message: expect.stringContaining("already used") })]);
   await page.goto(link);
   await expect(page).toHaveURL(/\/login/);
   await expect.poll(() => existsSync(`${freshConsole.dataDir}/setup-code`)).toBe(false);
@@ -81,5 +81,5 @@ test("what is wrong with the first admin is said at its field", async ({ page, f
   await page.getByLabel("One-time code").fill("not-the-code");
   await password.fill("nine quiet otters swim");
   await page.getByRole("button", { name: "Create the first admin" }).click();
-  await expect(page.getByLabel("One-time code")).toHaveAccessibleDescription(/not right, was used already/);
+  await expect(page.getByLabel("One-time code")).toHaveAccessibleDescription(/incorrect, was already used/);
 });

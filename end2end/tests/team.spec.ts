@@ -15,11 +15,11 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
   // The second factor: the password first, then the key, then a code of it.
   const factor = secondFactor(theirs);
   const key = await beginEnrolment(theirs);
-  await expect(factor.getByRole("img", { name: /The key as a picture/ })).toBeVisible();
+  await expect(factor.getByRole("img", { name: /QR code for the key/ })).toBeVisible();
   await shots(theirs, "second-factor", [factor.getByRole("img"), factor.locator(".copy-box code")]);
-  await factor.getByLabel("Code").fill("000000");
+  await factor.getByLabel("Code", { exact: true }).fill("000000");
   await factor.getByRole("button", { name: "Confirm" }).click();
-  await expect(factor.getByText("This code is not right")).toBeVisible();
+  await expect(factor.getByText("The code is incorrect")).toBeVisible();
   const recovery = await confirmEnrolment(theirs, key);
   await expect(factor.getByText("10 recovery codes left")).toBeVisible();
   await shotsWideAndNarrow(theirs, "account");
@@ -29,7 +29,7 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
   await theirs.getByRole("menuitem", { name: "Log out" }).click();
   await expect(theirs).toHaveURL(/\/login/);
   await logInWith(theirs, name, totp(key, -5));
-  await expect(theirs.getByText("This code is not right")).toBeVisible();
+  await expect(theirs.getByText("The code is incorrect")).toBeVisible();
   await shotsWideAndNarrow(theirs, "login-code");
   await theirs.goto("/hosts");
   await expect(theirs, "halfway is nowhere").toHaveURL(/\/login/);
@@ -43,8 +43,8 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
   const setRole = (role: string) => setClusterRole(page, name, cluster.name, role, () => shots(page, `roles-${role || "default"}`));
   await setRole("viewer");
   const users = page.getByRole("table", { name: "Users", exact: true });
-  await expect(users.getByRole("row", { name: new RegExp(name) })).toContainText("other in 1 cluster");
-  await expect(theirs.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+  await expect(users.getByRole("row", { name: new RegExp(name) })).toContainText("overridden in 1 cluster");
+  await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
   await logInWith(theirs, name, recovery[0]);
   await onClusters(theirs);
   await open(theirs, `/clusters/${cluster.id}`);
@@ -55,7 +55,7 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
 
   // Not seen: as if there were none.
   await setRole("none");
-  await expect(theirs.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+  await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
   await logInWith(theirs, name, recovery[1]);
   await onClusters(theirs);
   await hydrated(theirs);
@@ -69,7 +69,7 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
 
   // Widened again.
   await setRole("");
-  await expect(theirs.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+  await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
   await logInWith(theirs, name, recovery[2]);
   await onClusters(theirs);
   await open(theirs, `/clusters/${cluster.id}`);
@@ -80,28 +80,28 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
   const everybodys = page.getByRole("table", { name: "All sessions" });
   await expect(everybodys.getByRole("row", { name: new RegExp(name) })).toContainText("127.0.0.1");
   await shotsWideAndNarrow(page, "users");
-  await users.getByRole("row", { name: new RegExp(name) }).getByRole("button", { name: "Change" }).click();
-  const change = page.getByRole("dialog", { name: `Change ${name}` });
+  await users.getByRole("row", { name: new RegExp(name) }).getByRole("button", { name: "Edit" }).click();
+  const change = page.getByRole("dialog", { name: `Edit ${name}` });
   await expect(change.getByRole("table", { name: "Sessions" })).toBeVisible();
   await shotsWideAndNarrow(page, "user");
-  await change.getByRole("button", { name: "Reset second factor" }).click();
+  await change.getByRole("button", { name: "Reset two-factor authentication" }).click();
   await reauthenticate(page, server.logins.admin.password);
-  await expect(page.getByText("The second factor was taken away")).toBeVisible();
-  await expect(theirs.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+  await expect(page.getByText("Two-factor authentication reset.")).toBeVisible();
+  await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
 
   // With a rule for keys, values elsewhere are nobody's business.
   const row = users.getByRole("row", { name: new RegExp(name) });
   await expect(row, "the list was read again").toContainText("off");
-  await row.getByRole("button", { name: "Keys…" }).click();
-  const rules = page.getByRole("dialog", { name: `Keys of ${name}` });
+  await row.getByRole("button", { name: "Key rules…" }).click();
+  const rules = page.getByRole("dialog", { name: `Key rules for ${name}` });
   await rules.getByRole("button", { name: "Add a rule" }).click();
   await rules.getByLabel("Cluster", { exact: true }).selectOption({ label: cluster.name });
-  await rules.getByLabel("Keys that start with").fill("/theirs/");
+  await rules.getByLabel("Prefix").fill("/theirs/");
   await rules.getByRole("button", { name: "Save rules" }).click();
-  await expect(page.getByText("The rules were saved")).toBeVisible();
+  await expect(page.getByText("Rules saved")).toBeVisible();
   await logIn(theirs, { name, password: PASSWORD });
   await open(theirs, `/clusters/${cluster.id}/keys?key=/others/a`);
-  await expect(theirs.getByText("In this cluster your rules let you read values below /theirs/ only")).toBeVisible();
+  await expect(theirs.getByText("In this cluster, your key rules allow you to read values only under /theirs/")).toBeVisible();
 
   // Another password, which opens the next login.
   await open(theirs, "/settings");
@@ -109,7 +109,7 @@ test("a colleague is invited, takes a second factor, and is narrowed and widened
   await own.getByLabel("Current password").fill(PASSWORD);
   await own.getByLabel("New password").fill("eight calm harbours glow");
   await own.getByRole("button", { name: "Change password" }).click();
-  await expect(theirs.getByText("Your password was changed")).toBeVisible();
+  await expect(theirs.getByText("Password changed")).toBeVisible();
   await theirs.context().clearCookies();
   await logIn(theirs, { name, password: "eight calm harbours glow" });
   await theirs.context().close();
@@ -122,11 +122,11 @@ test("the account page works on a phone: sessions are listed and others ended @p
   await logIn(other, server.logins.viewer);
   await open(page, "/settings");
   const sessions = page.getByRole("region", { name: "Your sessions" });
-  await expect(sessions.getByText("this one")).toHaveCount(1);
+  await expect(sessions.getByText("current", { exact: true })).toHaveCount(1);
   await expectNoSidewaysScroll(page);
-  await sessions.getByRole("button", { name: "End all others" }).click();
-  await expect(sessions.getByRole("button", { name: "End all others" })).toHaveCount(0);
-  await expect(other.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+  await sessions.getByRole("button", { name: "End all other sessions" }).click();
+  await expect(sessions.getByRole("button", { name: "End all other sessions" })).toHaveCount(0);
+  await expect(other.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
   await other.context().close();
   await shots(page, "sessions");
 });
