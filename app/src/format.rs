@@ -82,9 +82,55 @@ pub fn counted(n: u64, one: &str) -> String {
     if n == 1 { format!("1 {one}") } else { format!("{} {one}s", count(n)) }
 }
 
-/// A stored word as a person reads it: `handed_over` → `handed over`.
+/// An identifier with spaces for underscores: `disk_latency` → `disk latency`.
 pub fn words(word: &str) -> String {
     word.replace('_', " ")
+}
+
+/// The label of a check. Check names are part of the API and of plan digests, so they cannot be changed.
+pub fn check_label(name: &str) -> String {
+    let label = match name {
+        "answers" => "reachability",
+        "apart" => "unique token and URLs",
+        "arch" => "architecture",
+        "bin_free" => "space for binaries",
+        "contact" => "connection",
+        "data_dir" => "data directory",
+        "data_free" => "space for data",
+        "dead_settings" => "ignored settings",
+        "death" => "member state",
+        "entered" => "SSH login",
+        "etcd_conf" => "etcd.conf",
+        "etcd_digest" => "etcd checksum",
+        "fit" => "key validity",
+        "free_host" => "host availability",
+        "held" => "startup block",
+        "kept" => "pre-restore data",
+        "keys_before" => "previous SSH keys",
+        "one_a_host" => "one member per host",
+        "others" => "other management tools",
+        "own_machine" => "distinct hosts",
+        "rights" => "permissions",
+        "survivor" => "surviving member",
+        "trust" => "host key",
+        "wal_dir" => "WAL directory",
+        "way" => "recovery option",
+        "whose_etcd" => "member identity",
+        _ => return words(name),
+    };
+    label.to_owned()
+}
+
+/// The label of a `KeyFile::why`, without the ID of the operation that saved the file.
+pub fn key_file_origin(why: &str) -> String {
+    let with_id = why.rsplit_once(' ').filter(|(_, id)| id.parse::<quorate_domain::OperationId>().is_ok());
+    match with_id.map_or(why, |(origin, _)| origin) {
+        "before copy_keys" => "backup before copy".to_owned(),
+        "before delete_keys" => "backup before deletion".to_owned(),
+        "before import_keys" => "backup before import".to_owned(),
+        "taken by copy_keys" => "source keys of a copy".to_owned(),
+        origin => words(origin),
+    }
 }
 
 #[cfg(test)]

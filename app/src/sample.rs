@@ -307,6 +307,7 @@ pub(crate) fn plan() -> PlanView {
         steps: vec![step(0, false), step(1, true)],
         checks: vec![check],
         warnings: vec!["Plain http".into()],
+        notes: Vec::new(),
         point_of_no_return: Some(1),
         expected_seconds: 6,
         runbook: "#!/bin/bash\n".into(),

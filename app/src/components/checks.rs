@@ -54,7 +54,7 @@ fn line(check: Check, with_subject: bool) -> AnyView {
             {badge(check.verdict.into(), format!("{} ", word(check.verdict)))}
             <div>
                 <span class="check-subject">{subject}</span>
-                <span>{crate::format::words(&check.name)}</span>
+                <span>{crate::format::check_label(&check.name)}</span>
                 <span class="check-answer">" — "{check.answer}</span>
                 {(!check.advice.is_empty()).then(|| view! { <p class="check-advice">{check.advice}</p> })}
             </div>

@@ -187,20 +187,16 @@ fn confirm_field(name: &str, typed: RwSignal<String>, task: Task) -> AnyView {
     .boxed()
 }
 
-/// One entry of a plan's `warnings`. The list of new client endpoints is information, not a warning.
-fn remark(text: &str) -> AnyView {
-    let (class, icon) = if text.starts_with("New client endpoints: ") {
-        ("note tone-info", Icon::Info)
-    } else {
-        ("note tone-risk", Icon::Risk)
-    };
+/// One entry of a plan's `warnings`, styled as information if it is a note.
+fn remark(text: &str, is_note: bool) -> AnyView {
+    let (class, icon) = if is_note { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
     let text = text.to_owned();
     view! { <li class=class>{icon.view()}<p>{text}</p></li> }.boxed()
 }
 
 pub(crate) fn review_body(plan: &PlanView) -> AnyView {
     let worst = checks::worst(&plan.checks);
-    let warnings = plan.warnings.iter().map(|text| remark(text)).collect_view();
+    let warnings = plan.warnings.iter().map(|text| remark(text, plan.notes.contains(text))).collect_view();
     view! {
         <header class="review-head">
             <h2>{plan.title.clone()}</h2>

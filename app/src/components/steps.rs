@@ -10,9 +10,7 @@ use leptos::prelude::*;
 use quorate_domain::{
     Action, Role, Timestamp, access,
     live::LiveMessage,
-    operation::{
-        Choice, Counted, LogEntry, LogKind, OperationDetail, OperationState, OutputLine, Progress, StepState, choices,
-    },
+    operation::{Choice, Counted, LogEntry, LogKind, OperationDetail, OutputLine, Progress, StepState, choices},
     plan::Question,
 };
 
@@ -164,20 +162,6 @@ pub(crate) fn step_words(state: StepState) -> (Tone, &'static str) {
     }
 }
 
-/// How an operation's state is shown.
-pub(crate) fn state_words(state: OperationState) -> &'static str {
-    match state {
-        OperationState::Running => "Running",
-        OperationState::Cancelling => "Cancelling",
-        OperationState::Waiting => "Awaiting confirmation",
-        OperationState::Stuck => "Paused",
-        OperationState::Undoing => "Rolling back",
-        OperationState::Done => "Done",
-        OperationState::Unwound => "Rolled back",
-        OperationState::HandedOver => "Manual completion",
-    }
-}
-
 /// The signals that a step list of a running operation reads.
 #[derive(Clone)]
 pub(crate) struct RunSignals {
@@ -220,8 +204,8 @@ impl RunSignals {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_domain::operation::{LogKind as K, OperationState as O, StepState as S};
     use quorate_domain::{operation::OperationSummary, plan::OperationClass};
-    use {LogKind as K, OperationState as O, StepState as S};
 
     fn summary(state: O, at: i64) -> OperationSummary {
         OperationSummary { state, updated_at: Timestamp(at), steps_total: 2, ..quorate_domain::fixtures::operation() }

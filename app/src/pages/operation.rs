@@ -12,7 +12,7 @@ use crate::{
         load::load,
         print::{print_button, print_head},
         problem::ProblemBox,
-        steps::{Run, RunSignals, state_words, step_list},
+        steps::{Run, RunSignals, step_list},
         sure::Sure,
         task::Task,
         time,
@@ -130,7 +130,7 @@ fn status(run: RwSignal<Run>) -> AnyView {
         } else {
             String::new()
         };
-        badge(Tone::from(state), format!("{}{at}", state_words(state)))
+        badge(Tone::from(state), format!("{}{at}", state.label()))
     };
     view! {
         <div class="run-status">

@@ -6,7 +6,6 @@ use crate::{
         button::{Look, link_button},
         empty::empty_state,
         load::load,
-        steps::state_words,
         table::{Cell, Column, DataTable, Row},
     },
     data::{Boxed, Data, memo},
@@ -19,7 +18,7 @@ use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId,
     live::LiveMessage,
-    operation::{OperationState, OperationSummary},
+    operation::{OperationKind, OperationState, OperationSummary},
 };
 
 const COLUMNS: [Column; 6] = [
@@ -33,7 +32,7 @@ const COLUMNS: [Column; 6] = [
 
 fn row(operation: &OperationSummary) -> Row {
     let state = operation.state;
-    let mut words = state_words(state).to_owned();
+    let mut words = state.label().to_owned();
     if state == OperationState::Stuck && !operation.reason.is_empty() {
         words = format!("Paused: {}", operation.reason);
     } else if state.active() && !operation.current.is_empty() {
@@ -46,7 +45,8 @@ fn row(operation: &OperationSummary) -> Row {
             Cell::LinkNote {
                 href: routes::operation(&operation.id),
                 text: operation.title.clone(),
-                note: format::words(&operation.kind),
+                note: OperationKind::parse(&operation.kind)
+                    .map_or_else(|| format::words(&operation.kind), |kind| kind.label().to_owned()),
             },
             Cell::Badge { tone: Tone::from(state), text: words },
             Cell::Number {

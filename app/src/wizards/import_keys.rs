@@ -246,7 +246,7 @@ impl Importing {
             <li class="kept-file kept-choice">
                 <div>
                     <p><bdi>{file.name.clone()}</bdi></p>
-                    <p class="muted">{size_words(file)}", "{format::words(&file.why)}" "{time::ago(file.at)}</p>
+                    <p class="muted">{size_words(file)}", "{format::key_file_origin(&file.why)}" "{time::ago(file.at)}</p>
                 </div>
                 <Button label="Select" look=Look::Bare on_press=take/>
             </li>

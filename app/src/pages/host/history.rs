@@ -16,7 +16,6 @@ use leptos::prelude::*;
 use quorate_domain::{
     HostId,
     host_history::{HistoryMark, HostEvent, HostEventKind},
-    operation::OperationState,
 };
 
 /// How much an event weighs.
@@ -28,19 +27,6 @@ fn tone(event: &HostEvent) -> Tone {
         K::Back | K::KeyBack | K::Trusted => Tone::Ok,
         K::Added | K::Edited | K::Labelled | K::Password | K::Machine | K::Etcd => Tone::Info,
         K::Operation => event.state.map_or(Tone::Info, Into::into),
-    }
-}
-
-/// An operation's state, as shown after its title.
-fn state_label(state: OperationState) -> &'static str {
-    match state {
-        OperationState::Stuck => "paused",
-        OperationState::Undoing => "rolling back",
-        OperationState::Unwound => "rolled back",
-        OperationState::HandedOver => "finished manually",
-        OperationState::Running | OperationState::Cancelling | OperationState::Waiting | OperationState::Done => {
-            state.as_str()
-        }
     }
 }
 
@@ -95,7 +81,7 @@ fn entry(event: &HostEvent) -> AnyView {
         Some(operation) => view! { <a href=routes::operation(operation)>{text}</a> }.into_any(),
         None => text.into_any(),
     };
-    let state = event.state.map(|state| format!(" {}", state_label(state)));
+    let state = event.state.map(|state| format!(" {}", state.label()));
     let actor = (!event.actor.is_empty()).then(|| format!(" by {}", event.actor));
     let text = view! { {text}<span class="muted">{state}{actor}</span> }.into_any();
     line(tone(event), text, event.at)
@@ -105,6 +91,7 @@ fn entry(event: &HostEvent) -> AnyView {
 mod tests {
     use super::*;
     use quorate_domain::Timestamp;
+    use quorate_domain::operation::OperationState;
 
     fn event(mark: &str, state: Option<OperationState>) -> HostEvent {
         let kind = if state.is_some() { HostEventKind::Operation } else { HostEventKind::Back };

@@ -63,7 +63,7 @@ fn trouble_words(name: &str) -> String {
         "key_waits" => "host key not trusted".to_owned(),
         "key_changed" => "host key changed".to_owned(),
         _ if name.starts_with("port_") => format!("{} in use", format::words(name)),
-        _ => format::words(name),
+        _ => format::check_label(name),
     }
 }
 

@@ -54,7 +54,7 @@ fn verdict_words(checks: &[Check]) -> (Tone, String) {
     let worst = checks.iter().rev().max_by_key(|check| check.verdict);
     match worst {
         Some(check) if check.verdict != Verdict::Pass => {
-            (check.verdict.into(), format!("{}: {}", format::words(&check.name), check.answer))
+            (check.verdict.into(), format!("{}: {}", format::check_label(&check.name), check.answer))
         }
         _ => (Tone::Ok, "Ready".into()),
     }

@@ -161,8 +161,8 @@ pub(crate) fn size_words(file: &KeyFile) -> String {
 
 /// What a file was kept for, and by which operation.
 fn operation_of(file: &KeyFile) -> Option<(String, OperationId)> {
-    let (what, operation) = file.why.rsplit_once(' ')?;
-    Some((format::words(what), operation.parse().ok()?))
+    let (_, operation) = file.why.rsplit_once(' ')?;
+    Some((format::key_file_origin(&file.why), operation.parse().ok()?))
 }
 
 fn why(file: &KeyFile) -> AnyView {
@@ -188,7 +188,7 @@ mod tests {
         let mut file = sample::key_file();
         assert_eq!((operation_of(&file), by(&file)), (None, "anna".to_owned()));
         file.why = format!("before delete_keys {operation}");
-        assert_eq!(operation_of(&file), Some(("before delete keys".to_owned(), operation)));
+        assert_eq!(operation_of(&file), Some(("backup before deletion".to_owned(), operation)));
         assert_eq!(by(&file), "the operation");
         assert_eq!(size_words(&file), "3 keys, 2 KiB");
     }

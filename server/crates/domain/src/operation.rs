@@ -51,7 +51,21 @@ impl OperationState {
         matches!(self, Self::Running | Self::Cancelling | Self::Undoing)
     }
 
-    /// The word stored and shown.
+    /// The label shown to users.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Running => "Running",
+            Self::Cancelling => "Cancelling",
+            Self::Waiting => "Awaiting confirmation",
+            Self::Stuck => "Paused",
+            Self::Undoing => "Rolling back",
+            Self::Done => "Done",
+            Self::Unwound => "Rolled back",
+            Self::HandedOver => "Manual completion",
+        }
+    }
+
+    /// The stored value.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",

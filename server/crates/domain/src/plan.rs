@@ -226,8 +226,11 @@ pub struct PlanView {
     pub steps: Vec<PlanStep>,
     /// Checks with their results.
     pub checks: Vec<Check>,
-    /// Warnings.
+    /// Warnings, followed by the entries of `notes`.
     pub warnings: Vec<String>,
+    /// The entries of `warnings` that are only informational.
+    #[serde(default)]
+    pub notes: Vec<String>,
     /// Index of the first step that cannot be rolled back; null if all steps can be.
     pub point_of_no_return: Option<u32>,
     /// Estimated duration in seconds.

@@ -350,6 +350,7 @@ pub(crate) fn plan(kind: OperationKind, record: &ClusterRecord, title: String, p
         steps: Vec::new(),
         checks: Vec::new(),
         warnings: Vec::new(),
+        notes: Vec::new(),
         point_of_no_return: None,
         expected_seconds: 2,
         class: kind.traits().class,

@@ -95,8 +95,11 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// Checks.
     pub checks: Vec<Check>,
-    /// Things to know.
+    /// Risks.
     pub warnings: Vec<String>,
+    /// Information that is not a risk.
+    #[serde(default)]
+    pub notes: Vec<String>,
     /// First step that cannot be taken back.
     pub point_of_no_return: Option<u32>,
     /// About how long it takes.
@@ -168,6 +171,7 @@ pub(crate) mod tests {
                 advice: String::new(),
             }],
             warnings: vec![],
+            notes: vec![],
             point_of_no_return: None,
             expected_seconds: 1,
             class: OperationClass::Dangerous,

@@ -20,7 +20,8 @@ pub fn view(plan: &Plan) -> PlanView {
         params: plan.params.clone(),
         steps: plan.steps.iter().zip(0u32..).map(|(step, index)| step_view(step, index)).collect(),
         checks: plan.checks.clone(),
-        warnings: plan.warnings.clone(),
+        warnings: plan.warnings.iter().chain(&plan.notes).cloned().collect(),
+        notes: plan.notes.clone(),
         point_of_no_return: plan.point_of_no_return,
         expected_seconds: plan.expected_seconds,
         runbook: runbook::render(plan),
@@ -111,7 +112,10 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
             EffectView::Record { what: format!("close the cleanup task for {} on {}", part.member, part.host_name) }
         }
         Effect::RegisterCluster(new) if new.daily_backup => EffectView::Record {
-            what: format!("add {} to the console and schedule a daily snapshot at 02:00 UTC", new.name),
+            what: format!(
+                "add {} to the console and schedule a daily snapshot at 02:00 UTC if backup storage is available",
+                new.name
+            ),
         },
         Effect::RegisterCluster(new) => {
             EffectView::Record { what: format!("add {} to the console and start monitoring it", new.name) }

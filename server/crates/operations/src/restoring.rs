@@ -177,19 +177,25 @@ fn space(needed: u64, free: Option<u64>, place: &str) -> (Verdict, String) {
     (verdict, format!("{} MiB free in {place}, {needed_mib} MiB needed", free >> 20))
 }
 
-/// How revisions go on, and why, in words.
-pub(crate) fn bump_words(bump: Bump) -> String {
-    match bump.number() {
-        Some(number) => format!(
+/// Describes the revision bump, if there is one.
+pub(crate) fn bump_note(bump: Bump) -> Option<String> {
+    bump.number().map(|number| {
+        format!(
             "The revision is bumped by {} above the snapshot's revision, and all earlier revisions are marked \
              as compacted. Watchers and caches must resynchronize, so they cannot mistake an old revision for \
              a new one. The bump exceeds the number of revisions that can have been written since the snapshot.",
             thousands(number.0)
-        ),
-        None => "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
+        )
+    })
+}
+
+/// Warns if there is no revision bump.
+pub(crate) fn bump_warning(bump: Bump) -> Option<String> {
+    bump.number().is_none().then(|| {
+        "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
          keys (Kubernetes, Patroni, caches), or they will silently miss changes."
-            .to_owned(),
-    }
+            .to_owned()
+    })
 }
 
 /// What is lost, in words.

@@ -236,7 +236,7 @@ impl Backups {
     }
 
     pub(crate) async fn vault_row(&self, id: &VaultId) -> Result<VaultRow, CoreError> {
-        self.store.vault(id).await?.ok_or_else(|| CoreError::not_found("vault", id))
+        self.store.vault(id).await?.ok_or_else(|| CoreError::not_found("backup storage", id))
     }
 
     /// A vault with its secrets unsealed, as long as the handle lives.

@@ -215,7 +215,7 @@ impl Operations {
             Turn::Claimed => Ok(Outcome::Settled),
             Turn::Restored => {
                 let why = "The console was restored from a backup, so this task may be out of date. Check the host, then \
-                 retry or remove the task";
+                 retry or discard the task";
                 self.note_problem(&task, why).await?;
                 Ok(Outcome::Settled)
             }
@@ -232,7 +232,7 @@ impl Operations {
                 Ok(Outcome::Settled)
             }
             Turn::Tried => {
-                let why = "A user stopped the previous attempt before it finished. Retry or remove the task";
+                let why = "A user stopped the previous attempt before it finished. Retry or discard the task";
                 self.note_problem(&task, why).await?;
                 Ok(Outcome::Settled)
             }

@@ -85,8 +85,17 @@ impl Inventory for ConsoleInventory {
 
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
         let record = record(id, new, self.now());
-        let daily =
-            if new.daily_backup { Some(self.0.backups.daily_schedule(&record).await.map_err(words)?) } else { None };
+        // The cluster is already running, so missing backup storage must not fail the install.
+        let daily = if new.daily_backup {
+            let schedule = self.0.backups.daily_schedule(&record).await;
+            schedule
+                .inspect_err(|error| {
+                    tracing::warn!(cluster = %id, error = chain(error), "cannot create the daily snapshot schedule");
+                })
+                .ok()
+        } else {
+            None
+        };
         let mut tx = self.0.store.begin().await.map_err(words)?;
         let inserted = tx.insert_cluster(&record).await.map_err(words)?;
         // A retried step finds the cluster already registered and must not add a second schedule.

@@ -22,6 +22,7 @@ pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
         step.undo.clear();
     }
     plan.checks.clear();
+    plan.notes.clear();
     plan.runbook = "# The runbook is hidden because your key rules restrict which keys you can see\n".into();
     plan.warnings = vec!["The affected keys are hidden because your key rules restrict which keys you can see.".into()];
 }
@@ -59,6 +60,7 @@ mod tests {
             }],
             checks: vec![Check::new("sample", "", Verdict::Pass, "1 of the 1:\n/pay/roll", "")],
             warnings: vec!["Deletes 1 of the keys that start with /pay/".into()],
+            notes: vec!["Deletes 1 of the keys that start with /pay/".into()],
             point_of_no_return: None,
             expected_seconds: 1,
             runbook: "echo /pay/".into(),

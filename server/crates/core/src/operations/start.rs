@@ -255,6 +255,7 @@ mod tests {
             steps: vec![Step::of("nothing", "Nothing", Vec::<Lane>::new())],
             checks: Vec::new(),
             warnings: Vec::new(),
+            notes: Vec::new(),
             point_of_no_return: None,
             expected_seconds: 1,
             class: OperationClass::Dangerous,

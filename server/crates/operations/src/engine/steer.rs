@@ -5,7 +5,7 @@ use super::{Engine, index, runnable};
 use crate::error::OperationError;
 use quorate_domain::{
     OperationId,
-    operation::{Choice, LogEntry, LogKind, OperationState, Progress, choices},
+    operation::{Choice, LogEntry, LogKind, Progress, choices},
 };
 use quorate_store::{OperationRow, Tx};
 
@@ -32,9 +32,9 @@ impl Engine {
         let skippable: Vec<bool> = steps.iter().map(|s| s.skippable).collect();
         if !choices(&progress, &skippable, plan.as_ref().and_then(|p| p.point_of_no_return)).contains(&choice) {
             return Err(OperationError::NotNow(format!(
-                "“{}” is not possible while the operation is {}",
+                "“{}” is not possible while the operation is in the state “{}”",
                 choice_label(choice),
-                state_label(progress.state)
+                progress.state.label()
             )));
         }
         let step = progress.next_step().unwrap_or(0);
@@ -71,15 +71,5 @@ fn choice_label(choice: Choice) -> &'static str {
         Choice::Undo => "Roll back",
         Choice::Cancel => "Cancel",
         Choice::HandOver => "Finish manually",
-    }
-}
-
-fn state_label(state: OperationState) -> &'static str {
-    match state {
-        OperationState::Stuck => "paused",
-        OperationState::Undoing => "rolling back",
-        OperationState::Unwound => "rolled back",
-        OperationState::HandedOver => "marked as finished manually",
-        other => other.as_str(),
     }
 }

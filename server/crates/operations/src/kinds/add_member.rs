@@ -46,7 +46,15 @@ fn compose(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining)
      first";
     plan.checks.push(scene.ruling("", &Change::AddLearner, advice));
     plan.checks.extend(joining.checks.iter().cloned());
-    plan.warnings = warnings(scene, params, joining);
+    plan.warnings = joining.warnings().to_vec();
+    if params.leave_as_learner {
+        plan.notes.push("A learner does not vote or serve clients. You can promote it later.".into());
+    } else {
+        plan.warnings.extend(Tolerance::advice(scene.voters() + params.members.len()));
+        plan.warnings.extend(membership::promotion_mark(scene));
+        let endpoints = membership::endpoints(scene, &[], &joining.client_urls());
+        plan.notes.push(format!("New client endpoints: {endpoints}"));
+    }
     plan.steps = joining.steps(scene, params.leave_as_learner);
     let (all, new) = (params.members.len(), joining.hosts());
     let wanted = joining.initial_cluster(scene, all);
@@ -79,19 +87,6 @@ fn compose(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining)
     plan.logins.extend(new.iter().map(login));
     plan.expected_seconds = 10 + 5 * u32::try_from(all).unwrap_or(1);
     Ok(plan)
-}
-
-fn warnings(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining) -> Vec<String> {
-    let mut warnings = joining.warnings().to_vec();
-    if params.leave_as_learner {
-        warnings.push("A learner does not vote or serve clients. You can promote it later.".into());
-    } else {
-        warnings.extend(Tolerance::advice(scene.voters() + params.members.len()));
-        warnings.extend(membership::promotion_mark(scene));
-        let endpoints = membership::endpoints(scene, &[], &joining.client_urls());
-        warnings.push(format!("New client endpoints: {endpoints}"));
-    }
-    warnings
 }
 
 #[cfg(test)]

@@ -63,6 +63,7 @@ fn compose(params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
         steps: vec![Step::of("register", REGISTER, vec![Lane::at(place, register)])],
         checks: checks(params, found, version),
         warnings: warnings(found, scheme),
+        notes: Vec::new(),
         point_of_no_return: None,
         expected_seconds: 1,
         class: KIND.traits().class,

@@ -63,10 +63,12 @@ fn compose(
         record.name
     );
     plan.warnings = prefix.is_empty().then_some(all).into_iter().collect();
-    plan.warnings.extend([
-        format!("Deletes {}. Keys written after revision {revision} are not deleted.", bulk::what(keys, &prefix)),
-        "The backup is kept with the cluster's key files for 7 days. Import it to restore the keys.".into(),
-    ]);
+    plan.warnings.push(format!(
+        "Deletes {}. Keys written after revision {revision} are not deleted.",
+        bulk::what(keys, &prefix)
+    ));
+    plan.notes
+        .push("The backup is kept with the cluster's key files for 7 days. Import it to restore the keys.".into());
     plan.expected_seconds = bulk::seconds(keys);
     plan.confirm = prefix.is_empty().then(|| record.name.clone());
     Ok(plan)

@@ -111,7 +111,8 @@ fn compose(
             Step::of("close_task", "Mark the removal as finished", vec![Lane::at(place, close)]),
         ],
         checks: vec![contact(host, found), free(host), listed.check(task), whose(task, host, found)],
-        warnings: vec![
+        warnings: Vec::new(),
+        notes: vec![
             "The data is moved aside on the host, not deleted. Binaries and configuration are kept.".into(),
             format!("A user confirmed the removal of {} from {}.", task.member, task.cluster_name),
         ],

@@ -92,8 +92,8 @@ pub(super) fn forecast(plan: &mut Plan, told: Result<Forecast, String>) {
         }
         Err(why) => plan.checks.push(bulk::not_seen(&why)),
     }
-    plan.warnings.push("New keys are created without a lease. Overwritten keys keep their lease.".into());
-    plan.warnings.push("A backup of the current values is kept with the cluster's key files for 7 days.".into());
+    plan.notes.push("New keys are created without a lease. Overwritten keys keep their lease.".into());
+    plan.notes.push("A backup of the current values is kept with the cluster's key files for 7 days.".into());
 }
 
 #[cfg(test)]

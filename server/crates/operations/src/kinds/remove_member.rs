@@ -54,7 +54,8 @@ pub(super) fn leave(
     let gone: Vec<MemberId> = leaving.iter().map(|seat| seat.listed.id).collect();
     plan.checks.extend(rulings(scene, leaving, "Bring the other members back online, or add a member first").0);
     plan.checks.extend(leaving.iter().filter_map(|seat| host_check(seat)));
-    plan.warnings = warnings(scene, leaving, &gone, clients);
+    plan.warnings = warnings(scene, leaving, clients);
+    plan.notes.push(format!("New client endpoints: {}", membership::endpoints(scene, &gone, &[])));
     let removal = removal(scene, leaving, token);
     plan.point_of_no_return = Some(removal.point_of_no_return);
     plan.hosts = removal.hosts;
@@ -188,13 +189,12 @@ fn host_check(seat: &Seat) -> Option<Check> {
     Some(Check::new("contact", seat.name(), Verdict::Warn, why, advice))
 }
 
-fn warnings(scene: &PlanningContext, leaving: &[&Seat], gone: &[MemberId], clients: &[String]) -> Vec<String> {
+fn warnings(scene: &PlanningContext, leaving: &[&Seat], clients: &[String]) -> Vec<String> {
     let voters = leaving.iter().filter(|seat| membership::votes(seat)).count();
     let mut warnings = Vec::new();
     if voters > 0 {
         warnings.extend(Tolerance::advice(scene.voters().saturating_sub(voters)));
     }
-    warnings.push(format!("New client endpoints: {}", membership::endpoints(scene, gone, &[])));
     warnings.extend_from_slice(clients);
     warnings
 }
@@ -273,8 +273,9 @@ pub(crate) mod tests {
         let wanted = ["step_aside", "remove_lab1", "record", "lay_to_rest", "other_configurations", "verify"];
         assert_eq!(keys(&plan), wanted);
         assert_eq!((plan.point_of_no_return, plan.confirm.as_deref()), (Some(1), Some("demo")));
-        let said = plan.warnings.join("\n");
+        let said = plan.notes.join("\n");
         assert!(said.contains("http://10.77.0.12:2379,http://10.77.0.13:2379"), "{said}");
+        let said = plan.warnings.join("\n");
         assert!(said.contains("10.1.1.9 (2)"), "{said}");
     }
 

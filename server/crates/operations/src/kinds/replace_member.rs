@@ -78,7 +78,7 @@ fn compose(
     }
     let gone: Vec<MemberId> = leaving.iter().map(|seat| seat.listed.id).collect();
     let endpoints = membership::endpoints(scene, &gone, &joining.client_urls());
-    plan.warnings.push(format!("New client endpoints: {endpoints}"));
+    plan.notes.push(format!("New client endpoints: {endpoints}"));
     if corrupt {
         let why = "The alarm names the member being replaced. Disarm the alarm afterwards";
         membership::let_through(&mut plan, why, "After the new member is promoted", &endpoints);

@@ -250,6 +250,7 @@ fn compose(
         steps,
         checks,
         warnings: checks::warnings(record, params, (left, chosen), &fates, &rescue),
+        notes: checks::notes(params, &rescue),
         point_of_no_return: Some(point_of_no_return),
         expected_seconds: 60,
         class: KIND.traits().class,

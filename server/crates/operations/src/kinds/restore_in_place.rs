@@ -106,6 +106,7 @@ fn compose(
         steps,
         checks,
         warnings: warnings(record, params, snapshot, live),
+        notes: restoring::bump_note(params.bump).into_iter().collect(),
         point_of_no_return: Some(point_of_no_return),
         expected_seconds: 30,
         class: KIND.traits().class,
@@ -303,11 +304,11 @@ fn warnings(record: &ClusterRecord, params: &RestoreInPlaceParams, snapshot: &Sn
             record.name
         ),
         restoring::loss_words(snapshot, live.revision),
-        restoring::bump_words(params.bump),
         "Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and restart them \
          afterwards, because leases and locks revert to their state in the snapshot."
             .to_owned(),
     ];
+    warnings.extend(restoring::bump_warning(params.bump));
     if snapshot.cluster.as_ref() != Some(&record.id) {
         let of = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
         warnings.push(format!("This snapshot was not taken from {}. It is from {of}.", record.name));

@@ -83,7 +83,7 @@ fn compose(
     }
     checks.push(apart(&target, install, others));
     let mut warnings = install_cluster::warnings(install, release);
-    warnings.push(restoring::bump_words(params.bump));
+    warnings.extend(restoring::bump_warning(params.bump));
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
@@ -94,6 +94,7 @@ fn compose(
         steps: steps(params, &Provision::new(install, hosts, survey, release), &target, snapshot),
         checks,
         warnings,
+        notes: restoring::bump_note(params.bump).into_iter().collect(),
         point_of_no_return: None,
         expected_seconds: 30,
         class: KIND.traits().class,

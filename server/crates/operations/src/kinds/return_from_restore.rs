@@ -101,6 +101,7 @@ fn compose(
         steps,
         checks,
         warnings: warnings(record, live, revision),
+        notes: Vec::new(),
         point_of_no_return: starts,
         expected_seconds: 20,
         class: KIND.traits().class,

@@ -101,7 +101,8 @@ fn compose(
         point_of_no_return: u32::try_from(steps.len()).ok().map(|steps| steps.saturating_sub(1)),
         steps,
         checks,
-        warnings: warnings(params.finish, others),
+        warnings: warnings(params.finish),
+        notes: notes(others),
         expected_seconds: 5,
         class: KIND.traits().class,
         confirm: None,
@@ -142,7 +143,7 @@ fn reach(seen: &Seen) -> Check {
     Check::new("entered", host.name.as_str(), verdict, answer, advice)
 }
 
-fn warnings(finish: bool, others: &[HostSummary]) -> Vec<String> {
+fn warnings(finish: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     if !finish {
         let copies = "Console backups taken before this rotation contain only the previous key, which the hosts will no \
@@ -150,11 +151,15 @@ fn warnings(finish: bool, others: &[HostSummary]) -> Vec<String> {
          Otherwise, take one afterwards.";
         warnings.push(copies.to_owned());
     }
-    if !others.is_empty() {
-        let names: Vec<&str> = others.iter().map(|host| host.name.as_str()).collect();
-        warnings.push(format!("These hosts use their own SSH keys and are not changed: {}.", names.join(", ")));
-    }
     warnings
+}
+
+fn notes(others: &[HostSummary]) -> Vec<String> {
+    if others.is_empty() {
+        return Vec::new();
+    }
+    let names: Vec<&str> = others.iter().map(|host| host.name.as_str()).collect();
+    vec![format!("These hosts use their own SSH keys and are not changed: {}.", names.join(", "))]
 }
 
 #[cfg(test)]

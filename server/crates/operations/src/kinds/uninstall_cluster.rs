@@ -93,6 +93,7 @@ fn compose(
                  etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd."
                 .into(),
         ],
+        notes: Vec::new(),
         point_of_no_return: None,
         expected_seconds: 5,
         class: KIND.traits().class,

@@ -83,7 +83,7 @@ fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Re
     plan.steps.push(membership::verify_step(&moving.after, &down, &learners, &params.token));
     if moving.client() && membership::votes(seat) {
         let endpoints = membership::endpoints(scene, &[seat.listed.id], std::slice::from_ref(&params.client_url));
-        plan.warnings.push(format!("New client endpoints: {endpoints}"));
+        plan.notes.push(format!("New client endpoints: {endpoints}"));
     }
     plan.warnings.extend(ways.clients);
     plan.confirm = moving.outage.then(|| scene.record.name.clone());

@@ -293,6 +293,7 @@ impl PlanningContext {
             steps: Vec::new(),
             checks: self.checks(),
             warnings: Vec::new(),
+            notes: Vec::new(),
             point_of_no_return: None,
             expected_seconds: 5,
             class: kind.traits().class,

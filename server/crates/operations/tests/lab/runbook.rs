@@ -33,6 +33,7 @@ fn guarded(world: &World) -> Plan {
         steps: vec![Step::of("hold", "Keep etcd from starting", vec![lane])],
         checks: Vec::new(),
         warnings: Vec::new(),
+        notes: Vec::new(),
         point_of_no_return: None,
         expected_seconds: 1,
         class: OperationClass::Dangerous,

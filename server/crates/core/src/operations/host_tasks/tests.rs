@@ -77,6 +77,7 @@ async fn a_stuck_fence_goes_on_in_the_name_of_the_console_and_one_that_works_is_
         steps: vec![Step::of("nothing", "Nothing", Vec::<Lane>::new())],
         checks: Vec::new(),
         warnings: Vec::new(),
+        notes: Vec::new(),
         point_of_no_return: Some(0),
         expected_seconds: 1,
         class: OperationClass::Dangerous,

@@ -246,8 +246,21 @@ pub(super) fn warnings(
          chose Finish manually."
         )
     }));
+    warnings.extend(chosen.snapshot.as_ref().and_then(|_| restoring::users_words(record)));
+    warnings.extend(restoring::bump_warning(params.bump));
+    warnings.push(
+        "Stop or pause clients until the cluster is open (Kubernetes: stop the API servers; Patroni: patronictl \
+     pause), and restart them afterwards."
+            .into(),
+    );
+    warnings
+}
+
+/// Information about the recovery that is not a risk.
+pub(super) fn notes(params: &RescueParams, rescue: &Rescue<'_>) -> Vec<String> {
+    let mut notes = Vec::new();
     if let Source::Log { throwaway, .. } = &rescue.source {
-        warnings.push(match &throwaway.release {
+        notes.push(match &throwaway.release {
             Some(release) => format!(
                 "A temporary etcd {} opens a copy of the data. That release is transferred to the host but not \
                  installed.",
@@ -258,12 +271,6 @@ pub(super) fn warnings(
             }
         });
     }
-    warnings.extend(chosen.snapshot.as_ref().and_then(|_| restoring::users_words(record)));
-    warnings.push(restoring::bump_words(params.bump));
-    warnings.push(
-        "Stop or pause clients until the cluster is open (Kubernetes: stop the API servers; Patroni: patronictl \
-     pause), and restart them afterwards."
-            .into(),
-    );
-    warnings
+    notes.extend(restoring::bump_note(params.bump));
+    notes
 }

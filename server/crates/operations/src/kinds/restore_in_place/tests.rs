@@ -83,7 +83,9 @@ fn nothing_starts_before_all_is_restored_and_nothing_opens_before_a_person_says_
     let waits: Vec<&str> = plan.steps.iter().filter(|s| s.waits.is_some()).map(|s| s.key.as_str()).collect();
     assert_eq!(waits, ["open_lab1"]);
     let said = plan.warnings.join("\n");
-    assert!(said.contains("500 revisions") && said.contains("bumped by 1\u{a0}000\u{a0}000 above"), "{said}");
+    assert!(said.contains("500 revisions") && !said.contains("bump"), "{said}");
+    let said = plan.notes.join("\n");
+    assert!(said.contains("bumped by 1\u{a0}000\u{a0}000 above"), "{said}");
 }
 
 #[test]

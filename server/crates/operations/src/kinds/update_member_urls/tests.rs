@@ -63,7 +63,7 @@ fn etcd_is_told_before_the_file_and_the_others_learn_of_it_last() {
     assert_eq!(keys(&leader)[..2], ["step_aside", "update_peer_url"]);
     let client = plan_of(sample::scene(3, &[]), 2, 0, 2389).expect("a plan");
     assert_eq!(keys(&client), ["write_urls", "restart_lab2", "record", "verify"], "peers need not know");
-    let said = client.warnings.join("\n");
+    let said = client.notes.join("\n");
     assert!(said.contains("http://10.77.0.11:2379,http://10.77.0.13:2379,http://10.77.0.12:2389"), "{said}");
 }
 
