@@ -12,7 +12,9 @@ const region = (page: Page, name: string) => page.getByRole("region", { name, ex
 const snapshots = (page: Page) => region(page, "Snapshots");
 /** The rows of the table; the first one is its head. */
 const rows = (page: Page) => snapshots(page).getByRole("row");
-const good = (page: Page) => snapshots(page).getByRole("row", { name: /Good:|Proven:/ });
+/** The states of a good snapshot, before and after it is verified. */
+const GOOD = /Good:|Verified|Checksums valid/;
+const good = (page: Page) => snapshots(page).getByRole("row", { name: GOOD });
 
 /** Takes a snapshot from the cluster's page and waits until it is good. */
 async function take(page: Page) {
@@ -38,7 +40,7 @@ test("a snapshot is taken, downloaded whole, protected, brought back as a file, 
     await open(page, `/clusters/${cluster.id}`);
     await page.getByRole("link", { name: "Backups", exact: true }).last().click();
     await live(page);
-    await expect(region(page, "Backups").getByText("No schedule is on: snapshots are taken by hand only")).toBeVisible();
+    await expect(region(page, "Backups").getByText("No active schedule: snapshots are only taken manually")).toBeVisible();
     await take(page);
     await expect(region(page, "Backups").getByText(/^Last good snapshot /)).toBeVisible();
     await expect(page.locator(".cluster-facts")).toContainText("backup ");
@@ -46,7 +48,7 @@ test("a snapshot is taken, downloaded whole, protected, brought back as a file, 
 
     // What can be done stands with what it does; the file is the database, byte by byte.
     const dialog = await choose(page);
-    await expect(dialog.getByText("with every secret of its cluster")).toBeVisible();
+    await expect(dialog.getByText("contains all secrets of the cluster")).toBeVisible();
     await shotsWideAndNarrow(page, "snapshot-actions");
     const coming = page.waitForEvent("download");
     await dialog.getByRole("link", { name: "Download" }).click();
@@ -66,7 +68,7 @@ test("a snapshot is taken, downloaded whole, protected, brought back as a file, 
     await dialog.getByRole("button", { name: "Protect", exact: true }).click();
     await expect(good(page).first().getByText("protected")).toBeVisible();
     const protectedOne = await choose(page);
-    await expect(protectedOne.getByText("It is protected; take that away first")).toBeVisible();
+    await expect(protectedOne.getByText("The snapshot is protected. Unprotect it first")).toBeVisible();
     await expect(protectedOne.getByRole("button", { name: "Delete…" })).toHaveCount(0);
     await protectedOne.getByRole("button", { name: "Unprotect" }).click();
     await expect(good(page).first().getByText("protected")).toHaveCount(0);
@@ -74,7 +76,7 @@ test("a snapshot is taken, downloaded whole, protected, brought back as a file, 
     // The same file comes back as an upload; one that was cut short is refused, and nothing of it stays.
     const count = await good(page).count();
     await page.getByRole("button", { name: "Upload…" }).click();
-    const upload = page.getByRole("dialog", { name: "Upload a database" });
+    const upload = page.getByRole("dialog", { name: "Upload a snapshot" });
     await shotsWideAndNarrow(page, "snapshot-upload");
     await upload.getByLabel("Drop a file here, or choose one").setInputFiles(file);
     await expect(upload).toBeHidden({ timeout: 30_000 });
@@ -99,6 +101,15 @@ test("a snapshot is taken, downloaded whole, protected, brought back as a file, 
     await (await choose(page)).getByRole("button", { name: "Delete…" }).click();
     await sure.getByRole("button", { name: "Delete", exact: true }).click();
     await expect(good(page)).toHaveCount(count);
+
+    // Download and Restore are on the row, without the dialog.
+    const taken = good(page).filter({ has: page.locator(`a[href="/snapshots/${row.id}"]`) });
+    const fromRow = page.waitForEvent("download");
+    await taken.getByRole("button", { name: "Download" }).click();
+    expect(createHash("sha256").update(readFileSync(await (await fromRow).path())).digest("hex")).toBe(row.sha256);
+    await taken.getByRole("button", { name: "Restore…" }).click();
+    await expect(page.getByRole("heading", { level: 1, name: "Restore in place" })).toBeVisible();
+    await expect(page.getByRole("radio", { checked: true, name: row.name })).toHaveValue(row.id);
   } finally {
     rmSync(scratch, { recursive: true, force: true });
     onHost(cluster.hosts[0].number, "etcdctl del --prefix /backup/");
@@ -120,23 +131,23 @@ test("a schedule says when it runs next, takes snapshots by itself, and can be d
   // What is wrong is said where it was typed.
   expectedTrouble.push(...refusal(422, "/rpc/schedule_runs"), ...refusal(422, "/rpc/save_schedule"));
   await dialog.getByLabel("Time zone").fill("Mars/Olympus");
-  await expect(dialog.getByText(/^No next runs/)).toBeVisible();
+  await expect(dialog.getByText(/^No upcoming runs/)).toBeVisible();
   await dialog.getByRole("button", { name: "Save" }).click();
-  await expect(dialog.getByText("Give a time zone by its name")).toBeVisible();
+  await expect(dialog.getByText("Enter a time zone name")).toBeVisible();
   await dialog.getByLabel("Time zone").fill("UTC");
-  await dialog.getByLabel("Snapshots", { exact: true }).selectOption("By a cron line of your own");
-  await dialog.getByLabel("Cron line").fill("* * * * *");
-  await dialog.getByLabel("Random delay, up to (seconds)").fill("0");
+  await dialog.getByLabel("Snapshots", { exact: true }).selectOption("Custom cron expression");
+  await dialog.getByLabel("Cron expression").fill("* * * * *");
+  await dialog.getByLabel("Maximum jitter (seconds)").fill("0");
   await dialog.getByRole("button", { name: "Save" }).click();
   await expect(dialog).toBeHidden();
   const schedules = region(page, "Schedules");
   await expect(schedules.getByRole("row", { name: /Every minute \(UTC\) on in \d+ s/ })).toBeVisible();
-  await expect(rows(page).filter({ hasText: "schedule" }).filter({ hasText: /Good:|Proven:/ }).first()).toBeVisible({ timeout: 90_000 });
+  await expect(rows(page).filter({ hasText: "schedule" }).filter({ hasText: GOOD }).first()).toBeVisible({ timeout: 90_000 });
   await expect(schedules.getByRole("row", { name: /Every minute \(UTC\) on in \d+ s (just now|\d+ s ago)/ })).toBeVisible();
   await shotsWideAndNarrow(page, "cluster-backups-scheduled");
 
-  await schedules.getByRole("button", { name: "Drop…" }).click();
-  await page.getByRole("dialog", { name: "Drop this schedule?" }).getByRole("button", { name: "Drop", exact: true }).click();
+  await schedules.getByRole("button", { name: "Delete…" }).click();
+  await page.getByRole("dialog", { name: "Delete this schedule?" }).getByRole("button", { name: "Delete", exact: true }).click();
   await expect(schedules.getByText("No schedules")).toBeVisible();
 });
 
@@ -147,24 +158,24 @@ test("all backups stand on one page, and a vault is tried before it is kept", as
     await expect(page.getByRole("columnheader", { name: "Backup" })).toBeVisible();
     await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Backups" }).click();
     await expect(page.getByRole("heading", { level: 1, name: "Backups" })).toBeVisible();
-    await expect(region(page, "How clusters stand").getByRole("row", { name: new RegExp(`^${cluster.name} `) })).toBeVisible();
-    const vaults = region(page, "Vaults");
-    await expect(vaults.getByText("A snapshot holds every key, password and certificate of its cluster.")).toBeVisible();
+    await expect(region(page, "Backup status").getByRole("row", { name: new RegExp(`^${cluster.name} `) })).toBeVisible();
+    const vaults = region(page, "Backup storage");
+    await expect(vaults.getByText("A snapshot contains every key, password and certificate stored in its cluster.")).toBeVisible();
     await expect(vaults.getByRole("row", { name: /^local / })).toBeVisible();
     await shotsWideAndNarrow(page, "backups");
 
-    await page.getByRole("button", { name: "Add a vault" }).click();
-    const dialog = page.getByRole("dialog", { name: "Add a vault" });
+    await page.getByRole("button", { name: "Add backup storage" }).click();
+    const dialog = page.getByRole("dialog", { name: "Add backup storage" });
     await dialog.getByLabel("Name").fill("second");
     await dialog.getByLabel("Directory").fill("vault");
-    await dialog.getByLabel("Budget in GiB").fill("much");
-    await dialog.getByRole("button", { name: "Try and save" }).click();
-    await expect(dialog.getByText("Give an absolute path without '..'")).toBeVisible();
-    await expect(dialog.getByText(/^Give GiB/)).toBeVisible();
-    await dialog.getByLabel("Budget in GiB").fill("1.5");
+    await dialog.getByLabel("Size limit (GiB)").fill("much");
+    await dialog.getByRole("button", { name: "Test and save" }).click();
+    await expect(dialog.getByText("Enter an absolute path without '..'")).toBeVisible();
+    await expect(dialog.getByText(/^Enter a size in GiB/)).toBeVisible();
+    await dialog.getByLabel("Size limit (GiB)").fill("1.5");
 
     // A store that does not answer is no vault.
-    await dialog.getByLabel("Place").selectOption("A bucket of an S3-compatible store");
+    await dialog.getByLabel("Type").selectOption("S3-compatible bucket");
     await dialog.getByLabel("Endpoint").fill("http://127.0.0.1:9");
     await dialog.getByLabel("Bucket").fill("backups");
 
@@ -172,7 +183,7 @@ test("all backups stand on one page, and a vault is tried before it is kept", as
     expectedTrouble.push(/^answer: [45]\d\d .*\/rpc\/create_vault/, /^console: .*status of [45]\d\d .*\/rpc\/create_vault/);
     await dialog.getByLabel("Credentials").selectOption("AWS credential chain");
     await expect(dialog.getByLabel("Session token")).toHaveCount(0);
-    await dialog.getByRole("button", { name: "Try and save" }).click();
+    await dialog.getByRole("button", { name: "Test and save" }).click();
     await expect(dialog.getByText('Add "http://127.0.0.1:9/backups" to aws_credential_buckets')).toBeVisible();
     await shotsWideAndNarrow(page, "vault-s3-chain");
 
@@ -181,24 +192,24 @@ test("all backups stand on one page, and a vault is tried before it is kept", as
     await dialog.getByLabel("Secret access key").fill("secret");
     await dialog.getByLabel("Session token").fill("token");
     await shotsWideAndNarrow(page, "vault-s3");
-    await dialog.getByRole("button", { name: "Try and save" }).click();
+    await dialog.getByRole("button", { name: "Test and save" }).click();
     await expect(dialog.getByRole("alert").or(dialog.locator(".field-error")).filter({ hasText: /./ }).first()).toBeVisible({ timeout: 60_000 });
 
-    await dialog.getByLabel("Place").selectOption("A folder on the console's machine");
+    await dialog.getByLabel("Type").selectOption("Directory on the console machine");
     await dialog.getByLabel("Directory").fill(`${place}/vault`);
-    await dialog.getByRole("button", { name: "Try and save" }).click();
+    await dialog.getByRole("button", { name: "Test and save" }).click();
     await expect(dialog).toBeHidden({ timeout: 30_000 });
     const second = vaults.getByRole("row", { name: /^second / });
     await expect(second.getByText("0 B of 1.5 GiB")).toBeVisible();
-    await second.getByRole("button", { name: "Try" }).click();
-    await expect(page.getByText("second works: a probe was written, read and deleted")).toBeVisible();
-    await second.getByRole("button", { name: "Delete…" }).click();
-    await page.getByRole("dialog", { name: "Forget second?" }).getByRole("button", { name: "Forget", exact: true }).click();
+    await second.getByRole("button", { name: "Test" }).click();
+    await expect(page.getByText("second works: a test file was written, read and deleted")).toBeVisible();
+    await second.getByRole("button", { name: "Remove…" }).click();
+    await page.getByRole("dialog", { name: "Remove second from the console?" }).getByRole("button", { name: "Remove", exact: true }).click();
     await expect(second).toHaveCount(0);
 
     // The list of all snapshots is read anew by its filters.
     await snapshots(page).getByLabel("State").selectOption("failed");
-    await expect(snapshots(page).getByRole("row", { name: /Good:|Proven:/ })).toHaveCount(0);
+    await expect(snapshots(page).getByRole("row", { name: GOOD })).toHaveCount(0);
   } finally {
     rmSync(place, { recursive: true, force: true });
   }
@@ -217,14 +228,14 @@ test("a snapshot that fails is an alarm in the fleet and on the cluster's pages"
     await live(page);
     await page.getByRole("button", { name: "Take snapshot…" }).click();
     const dialog = page.getByRole("dialog", { name: "Take a snapshot" });
-    await dialog.getByLabel("Into the vault").selectOption("going");
-    await dialog.getByRole("button", { name: "Take it" }).click();
-    await expect(region(page, "Backups").getByText(/^The newest snapshot failed: /)).toBeVisible({ timeout: 30_000 });
+    await dialog.getByLabel("Backup storage").selectOption("going");
+    await dialog.getByRole("button", { name: "Take snapshot" }).click();
+    await expect(region(page, "Backups").getByText(/^The latest snapshot failed: /)).toBeVisible({ timeout: 30_000 });
     await open(page, `/clusters/${cluster.id}`);
-    await expect(page.getByRole("link", { name: /The newest snapshot failed: / })).toBeVisible();
+    await expect(page.getByRole("link", { name: /The latest snapshot failed: / })).toBeVisible();
     await open(page, "/");
     const attention = region(page, "Needs attention");
-    await expect(attention.getByText(/^The newest snapshot failed: /)).toBeVisible();
+    await expect(attention.getByText(/^The latest snapshot failed: /)).toBeVisible();
     await shotsWideAndNarrow(page, "fleet-backup-alarm");
   } finally {
     for (const failed of await server.api.list(`/snapshots?vault=${vault.id}`)) await server.api.call("DELETE", `/snapshots/${failed.id}`).catch(() => undefined);
@@ -238,11 +249,11 @@ test("a viewer sees how backups stand and is offered nothing; what the pages hid
   await open(page, `/clusters/${cluster.id}/backups`);
   await live(page);
   await expect(region(page, "Backups")).toBeVisible();
-  for (const name of ["Take snapshot", "Upload…", "Add a schedule", "Actions…"]) {
+  for (const name of ["Take snapshot", "Upload…", "Add a schedule", "Download", "Restore…", "Actions…"]) {
     await expect(page.getByRole("button", { name, exact: true })).toHaveCount(0);
   }
   await open(page, "/backups");
-  await expect(page.getByRole("button", { name: "Add a vault" })).toHaveCount(0);
+  await expect(page.getByRole("button", { name: "Add backup storage" })).toHaveCount(0);
   const refused = await page.request.post(`${server.url}/rpc/take_snapshot`, { data: { cluster: cluster.id, vault: null }, headers: { origin: server.url } });
   expect(refused.status()).toBe(403);
 });

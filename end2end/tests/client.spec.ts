@@ -15,11 +15,11 @@ test("a client that is generated from the OpenAPI document compiles and works", 
   expectedTrouble.push(...refusal(403, "/rpc/"));
   await logIn(page, server.logins.admin);
   await open(page, "/settings/tokens");
-  const make = page.getByRole("region", { name: "Make a token" });
+  const make = page.getByRole("region", { name: "Create token" });
   await make.getByLabel("Name", { exact: true }).fill(`client-${Date.now() % 1e6}`);
   await make.getByLabel("Role").selectOption("admin");
-  await make.getByRole("button", { name: "Make a token" }).click();
-  const shown = page.getByRole("dialog", { name: "The token" });
+  await make.getByRole("button", { name: "Create token" }).click();
+  const shown = page.getByRole("dialog", { name: "New API token" });
   await reauthenticateIfAsked(page, shown, server.logins.admin.password);
   const token = await shown.locator("code").innerText();
   await shown.getByRole("button", { name: "Done" }).click();
@@ -38,7 +38,7 @@ test("a client that is generated from the OpenAPI document compiles and works", 
   const use = await import("../client/use");
   const client = use.connect(server.url, token);
   const name = `made-by-a-client-${Date.now() % 1e6}`;
-  expect(await use.hostThereAndGone(client, "root@127.0.0.9:1", name)).toEqual([name, name, name, expect.stringContaining("host")]);
+  expect(await use.hostThereAndGone(client, "root@127.0.0.9:1", name)).toEqual([name, name, name, expect.stringMatching(/^Host .+ not found$/)]);
   expect(await use.refusedPlan(client)).toMatchObject({ status: 422, title: expect.stringContaining("paint_cluster") });
 
   const view = await use.firstCluster(client);

@@ -13,7 +13,7 @@ async function tabsThrough(page: Page, names: RegExp[]) {
 
 test("the login form by keyboard alone", async ({ page, console: server }) => {
   await open(page, "/login");
-  await tabsThrough(page, [/^Skip to the content$/, /^Name$/]);
+  await tabsThrough(page, [/^Skip to content$/, /^Name$/]);
   await page.keyboard.type(server.logins.viewer.name);
   await tabsThrough(page, [/^Password$/]);
   await page.keyboard.type(server.logins.viewer.password);
@@ -25,7 +25,7 @@ test("the skip link comes first, shows itself, and leads past the rail", async (
   await logIn(page, server.logins.admin);
   await open(page, "/hosts");
   await page.keyboard.press("Tab");
-  const skip = page.getByRole("link", { name: "Skip to the content" });
+  const skip = page.getByRole("link", { name: "Skip to content" });
   await expect(skip).toBeFocused();
   await expect(skip).toBeInViewport();
   await page.keyboard.press("Enter");
@@ -38,7 +38,7 @@ test("the rail is walked in the order of the eye", async ({ page, console: serve
   await logIn(page, server.logins.admin);
   await open(page, "/");
   await tabsThrough(page, [
-    /^Skip to the content$/, /^Quorate$/, /^Clusters$/, /^Hosts$/, /^Operations/, /^Backups$/, /^Audit$/, /^Settings$/, /^Go to$/,
+    /^Skip to content$/, /^Quorate$/, /^Clusters$/, /^Hosts$/, /^Operations/, /^Backups$/, /^Audit log$/, /^Settings$/, /^Go to$/,
     new RegExp(server.logins.admin.name),
   ]);
   // The account menu opens, closes with Esc, and gives the focus back.
@@ -128,14 +128,14 @@ test("an operation is found, reviewed, run and left without a mouse, and nothing
   await expect(page.getByRole("heading", { name: /^Checks/ })).toBeVisible({ timeout: 60_000 });
   await tabTo(page, /^Restart$/);
   await page.keyboard.press("Enter");
-  const password = page.getByRole("dialog", { name: "Your password again" }).getByLabel("Password", { exact: true });
+  const password = page.getByRole("dialog", { name: "Confirm your password" }).getByLabel("Password", { exact: true });
   await password.focus();
   await page.keyboard.type(server.logins.admin.password);
   await page.keyboard.press("Enter");
   await expect(page).toHaveURL(/\/operations\/op-/);
   await expectOutcome(page.getByText("Done and verified"), 120_000);
   expect(await page.evaluate(moving)).toBe(0);
-  await tabTo(page, /^To the cluster$/);
+  await tabTo(page, /^View cluster$/);
   await page.keyboard.press("Enter");
   await expect(page.getByRole("heading", { level: 1, name: cluster.name })).toBeVisible();
 });

@@ -16,7 +16,7 @@ test("logs in, reads clusters, hosts and operations, logs out", async ({ page, c
   await page.getByLabel("Name").fill(server.logins.admin.name);
   await page.getByLabel("Password", { exact: true }).fill("not the password");
   await page.getByRole("button", { name: "Log in" }).click();
-  await expect(page.getByRole("alert")).toContainText(/name or the password/);
+  await expect(page.getByRole("alert")).toContainText(/user name or password/);
   await page.goto("/hosts");
   await page.getByLabel("Name").fill(server.logins.admin.name);
   await page.getByLabel("Password", { exact: true }).fill(server.logins.admin.password);
@@ -28,15 +28,15 @@ test("logs in, reads clusters, hosts and operations, logs out", async ({ page, c
   await expect(page.getByRole("row", { name: /demo.*Healthy: 3 of 3 voters, can lose 1/ })).toBeVisible();
   await page.getByRole("link", { name: cluster.name }).click();
   await expect(page.locator(".cluster-facts")).toContainText(/leader lab\d/);
-  await expect(page.getByRole("region", { name: "Members", exact: true }).getByRole("cell", { name: "Answers" })).toHaveCount(3);
+  await expect(page.getByRole("region", { name: "Members", exact: true }).getByRole("cell", { name: "Healthy" })).toHaveCount(3);
   await expect(page.getByText("not live, reload to refresh")).toBeVisible();
 
   await page.goto(`/operations/${cluster.operation}`);
   // What came after it may have stopped members within 30 s.
-  await expect(page.getByText(/^Done(?: and verified|, but it did not hold)$/)).toBeVisible();
+  await expect(page.getByText(/^Done(?: and verified|, but the cluster is unstable)$/)).toBeVisible();
   await expect(page.locator(".step-state").first()).toHaveText("done");
   for (const [path, heading] of [
-    [`/hosts/${cluster.hosts[0].id}`, cluster.hosts[0].name], ["/operations", "Operations"], ["/audit", "Audit"],
+    [`/hosts/${cluster.hosts[0].id}`, cluster.hosts[0].name], ["/operations", "Operations"], ["/audit", "Audit log"],
     ["/settings/users", "Settings"], ["/hosts/add", "Add hosts"], ["/clusters/install", "Install a cluster"],
   ]) {
     await page.goto(path);

@@ -18,13 +18,13 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/clusters/:id/change/:kind/:member": [`${of}/change/rolling_restart/all`, "Restart members"],
     "/clusters/:id/shrink": [`${of}/shrink`, "Shrink the cluster"],
     "/clusters/:id/restore": [`${of}/restore?snapshot=${snapshot}`, "Restore in place"],
-    "/clusters/:id/rescue": [`${of}/rescue`, "Rescue a cluster"],
+    "/clusters/:id/rescue": [`${of}/rescue`, "Recover cluster"],
     "/clusters/:id/settings": [`${of}/settings`, "Change settings"],
     "/clusters/:id/config": [`${of}/config`, cluster.name],
     "/clusters/:id/logs": [`${of}/logs`, cluster.name],
     "/clusters/:id/keys": [`${of}/keys`, cluster.name],
     "/clusters/:id/copy-keys": [`${of}/copy-keys?prefix=/`, "Copy keys"],
-    "/clusters/:id/delete-keys": [`${of}/delete-keys?prefix=/`, "Delete a folder of keys"],
+    "/clusters/:id/delete-keys": [`${of}/delete-keys?prefix=/`, "Delete keys by prefix"],
     "/clusters/:id/import-keys": [`${of}/import-keys?prefix=/`, "Import keys"],
     "/clusters/:id/compare-keys": [`${of}/compare-keys?prefix=/`, "Compare keys"],
     "/clusters/:id/leases": [`${of}/leases`, cluster.name],
@@ -39,7 +39,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/backups": ["/backups", "Backups"],
     "/snapshots/:id": [backup, /./],
     "/snapshots/:id/restore-new": [`${backup}/restore-new`, "Restore into a new cluster"],
-    "/audit": ["/audit", "Audit"],
+    "/audit": ["/audit", "Audit log"],
     "/settings": ["/settings", "Settings"],
     "/settings/users": ["/settings/users", "Settings"],
     "/settings/single-sign-on": ["/settings/single-sign-on", "Settings"],
@@ -100,6 +100,6 @@ test("a path that is no page says so", async ({ page, console: server, expectedT
   await logIn(page, server.logins.viewer);
   await open(page, "/no/such/page");
   await expect(page.getByRole("heading", { level: 1, name: "Not found" })).toBeVisible();
-  await page.getByRole("link", { name: "To the clusters" }).click();
+  await page.getByRole("link", { name: "View clusters" }).click();
   await expect(page.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
 });

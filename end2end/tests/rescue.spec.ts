@@ -24,21 +24,30 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
   try {
     await expect(page.locator(".cluster-health")).toHaveText(/^No quorum/, { timeout: 60_000 });
     await expect(page.getByText("The cluster has no quorum, so writes and consistent reads fail")).toBeVisible();
+    const members = page.getByRole("region", { name: "Members", exact: true });
+    for (const name of ["Rolling restart", "Shrink…", "Add members"]) await expect(members.getByRole("button", { name })).toBeDisabled();
+    await expect(members.getByText("Adding, removing and restarting members requires quorum.")).toBeVisible();
     await shotsWideAndNarrow(page, "no-quorum");
     await page.getByRole("link", { name: "Recover cluster…" }).click();
-    await expect(page.getByText("No majority comes back from what is reached")).toBeVisible({ timeout: 120_000 });
-    const left = page.getByRole("region", { name: "What is left" });
-    await expect(left.getByRole("row", { name: new RegExp(survivor.name) })).toContainText("Runs, waits for others");
-    for (const host of lost) await expect(left.getByRole("row", { name: new RegExp(host.name) })).toContainText("Host not reached");
-    const data = page.getByRole("radio", { name: new RegExp(`The data of ${survivor.name} with its log`) });
+    await expect(page.getByText("The reachable members cannot form a quorum")).toBeVisible({ timeout: 120_000 });
+    const left = page.getByRole("region", { name: "Surviving data" });
+    await expect(left.getByRole("row", { name: new RegExp(survivor.name) })).toContainText("Running, no quorum");
+    for (const host of lost) await expect(left.getByRole("row", { name: new RegExp(host.name) })).toContainText("Host unreachable");
+
+    // One option is recommended, with its data loss; the others are folded.
+    const ways = page.getByRole("region", { name: "Recovery source" });
+    const recommended = ways.getByRole("group", { name: "Recommended recovery option" });
+    const data = recommended.getByRole("radio", { name: `Database and WAL of ${survivor.name}` });
     await expect(data).toBeChecked();
+    await expect(recommended).toContainText(/Data loss: \S/);
+    await expect(ways.getByRole("radio")).toHaveCount(1);
+    await ways.getByText("Other recovery options").click();
 
     // A file that is brought becomes a way out, beside the snapshot that was taken.
-    const ways = page.getByRole("region", { name: "Begin again from" });
-    const snapshots = ways.getByRole("radio", { name: /^The snapshot / });
+    const snapshots = ways.getByRole("radio", { name: /^Snapshot / });
     await expect(snapshots).toHaveCount(1);
-    await ways.getByRole("button", { name: "Upload a file…" }).click();
-    const upload = page.getByRole("dialog", { name: "Upload a database" });
+    await ways.getByRole("button", { name: "Upload a snapshot…" }).click();
+    const upload = page.getByRole("dialog", { name: "Upload a snapshot" });
     await upload.getByLabel("Drop a file here, or choose one").setInputFiles({ name: "brought.db", mimeType: "application/octet-stream", buffer });
     await expect(upload).toBeHidden({ timeout: 30_000 });
     await expect(snapshots).toHaveCount(2, { timeout: 60_000 });
@@ -47,24 +56,24 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
 
     // Nobody goes on without hosts that nobody vouches for.
     await page.getByRole("button", { name: "Review the plan" }).click();
-    await expect(page.getByText("Each host that is not reached must be off or cut off before this can begin")).toBeVisible();
-    for (const host of lost) await page.getByRole("checkbox", { name: new RegExp(`${host.name} is off`) }).check();
+    await expect(page.getByText("Confirm that each unreachable host is powered off or isolated")).toBeVisible();
+    for (const host of lost) await page.getByRole("checkbox", { name: new RegExp(`${host.name} is powered off`) }).check();
     await shotsWideAndNarrow(page, "rescue");
     await page.getByRole("button", { name: "Review the plan" }).click();
-    await expect(page.getByRole("heading", { level: 2, name: /^Rescue demo from / })).toBeVisible({ timeout: 120_000 });
+    await expect(page.getByRole("heading", { level: 2, name: /^Recover demo from / })).toBeVisible({ timeout: 120_000 });
     await shotsWideAndNarrow(page, "rescue-plan");
     await page.getByLabel("Name", { exact: true }).fill("demo");
-    await page.getByRole("button", { name: "Rescue", exact: true }).click();
+    await page.getByRole("button", { name: "Recover", exact: true }).click();
     await reauthenticate(page, server.logins.admin.password);
-    await expectOutcome(page.getByText("It waits for a person"), 240_000);
+    await expectOutcome(page.getByText("Confirmation required"), 240_000);
     await page.getByRole("button", { name: "Open to clients" }).click();
     await page.getByRole("dialog").getByRole("button", { name: "Open to clients" }).click();
     await expectOutcome(page.getByText("Done and verified"), 120_000);
     expect(onHost(survivor.number, "etcdctl get --print-value-only /survives/a")).toContain("there");
-    await page.getByRole("link", { name: "To the cluster" }).click();
+    await page.getByRole("link", { name: "View cluster" }).click();
     await live(page);
-    for (const host of lost) await expect(page.getByText(`Not fenced: the old etcd on ${host.name} serves old data`)).toBeVisible();
-    await expect(page.getByText("Quorum again: 1 of 1 voters").first()).toBeVisible();
+    for (const host of lost) await expect(page.getByText(`Not fenced: until the console can reach ${host.name}, the old etcd there will serve stale data`)).toBeVisible();
+    await expect(page.getByText("Quorum restored: 1 of 1 voters").first()).toBeVisible();
     await shotsWideAndNarrow(page, "not-fenced");
     // Whoever looks elsewhere is told, too.
     await page.getByRole("navigation", { name: "Cluster" }).getByRole("link", { name: "Backups" }).click();
@@ -78,6 +87,6 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     for (const host of lost) await labAsync(["start", host.number]);
   }
   // Both come back together, and neither brings the old cluster back.
-  for (const host of lost) await expect(page.getByText(`Not fenced: the old etcd on ${host.name}`)).toHaveCount(0, { timeout: 180_000 });
+  for (const host of lost) await expect(page.getByText(`Not fenced: until the console can reach ${host.name}`)).toHaveCount(0, { timeout: 180_000 });
   for (const host of lost) expect(onHost(host.number, "systemctl is-enabled etcd || true").trim()).toBe("disabled");
 });

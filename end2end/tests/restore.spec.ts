@@ -21,33 +21,33 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await expect(page.getByRole("heading", { level: 1, name: "Restore in place" })).toBeVisible();
   await expect(page.getByRole("radio", { name: snapshot.name })).toBeChecked();
   await expect(page.getByText(/^Everything written after .* is lost: \d+ revisions?\.$/)).toBeVisible();
-  await expect(page.getByText("This is an outage")).toBeVisible();
+  await expect(page.getByText("This restore causes an outage")).toBeVisible();
   await shotsWideAndNarrow(page, "restore-in-place");
 
   // A number of one's own is judged at its field.
-  await page.getByRole("radio", { name: "Raise them by a number of your own" }).check();
+  await page.getByRole("radio", { name: "Enter an amount" }).check();
   await page.getByLabel("Revisions to add").fill("0");
   await page.getByRole("button", { name: "Review the plan" }).click();
-  await expect(page.getByText("Say how many, or choose not to raise them")).toBeVisible();
-  await page.getByRole("radio", { name: "Raise them by what can have been written since" }).check();
+  await expect(page.getByText("Enter a number of revisions, or select no revision bump")).toBeVisible();
+  await page.getByRole("radio", { name: "Calculate automatically" }).check();
 
   // Once with the way back, once to the end.
   const begin = async (password?: string) => {
     await page.getByRole("button", { name: "Review the plan" }).click();
     await expect(page.getByRole("heading", { level: 2, name: `Restore demo from ${snapshot.name}` })).toBeVisible({ timeout: 60_000 });
-    await expect(page.getByText("It waits here until a person presses “Open to clients”")).toBeVisible();
+    await expect(page.getByText("The operation waits here until a user selects “Open to clients”")).toBeVisible();
     await expect(page.getByRole("button", { name: "Restore", exact: true })).toBeDisabled();
     if (password) await shotsWideAndNarrow(page, "restore-in-place-plan");
     await page.getByLabel("Name", { exact: true }).fill("demo");
     await page.getByRole("button", { name: "Restore", exact: true }).click();
     if (password) await reauthenticate(page, password);
-    await expectOutcome(page.getByText("It waits for a person"), 180_000);
+    await expectOutcome(page.getByText("Confirmation required"), 180_000);
   };
   await begin(server.logins.admin.password);
   await shotsWideAndNarrow(page, "restore-waits");
-  await page.getByRole("button", { name: "Undo everything" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Undo everything" }).click();
-  await expectOutcome(page.getByRole("main").getByRole("status").getByText("Undone", { exact: true }), 120_000);
+  await page.getByRole("button", { name: "Roll back", exact: true }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Roll back", exact: true }).click();
+  await expectOutcome(page.getByRole("main").getByRole("status").getByText("Rolled back", { exact: true }), 120_000);
   await server.api.healthy("demo", 3, 60);
   expect(etcdctl("get --prefix --keys-only /precious/").trim()).toBe("");
 
@@ -61,8 +61,8 @@ test("deleted keys come back by a restore in place, which waits for a person bef
 
   // What was set aside could still come back; its review says how much that would lose.
   etcdctl("put /precious/b 'since'");
-  await page.getByRole("link", { name: "Bring back what was there before…" }).click();
-  await expect(page.getByText(/^Everything written since the restore is lost: [1-9]\d* revisions?\.$/)).toBeVisible({ timeout: 60_000 });
+  await page.getByRole("link", { name: "Revert restore…" }).click();
+  await expect(page.getByText(/^All writes since the restore will be lost \([1-9]\d* revisions?\)\.$/)).toBeVisible({ timeout: 60_000 });
 });
 
 test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
@@ -74,9 +74,9 @@ test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ 
   const snapshot = await takeSnapshot(server.api, id);
   await logIn(page, server.logins.admin);
   await open(page, `/snapshots/${snapshot.id}`);
-  await page.getByRole("link", { name: "To a new cluster…" }).click();
+  await page.getByRole("link", { name: "Restore to new cluster…" }).click();
   await expect(page.getByLabel("Cluster name")).toHaveValue("demo-restored");
-  await expect(page.getByRole("radio", { name: "Do not raise them" })).toBeChecked();
+  await expect(page.getByRole("radio", { name: "Do not bump" })).toBeChecked();
   await page.getByRole("checkbox", { name: wipedHosts[1].name }).check();
   await page.getByLabel("Download URL").fill(MIRROR);
   await shotsWideAndNarrow(page, "restore-new");

@@ -7,10 +7,10 @@ import { expectNoSidewaysScroll, expectOutcome, live, logIn, open, shotsWideAndN
 const etcdctl = (cluster: Cluster, quoted: string) => onHost(cluster.hosts[0].number, `etcdctl ${quoted}`);
 const tree = (page: Page) => page.getByRole("tree", { name: "Keys" });
 const row = (page: Page, name: string | RegExp) => tree(page).getByRole("treeitem", { name });
-const detail = (page: Page) => page.getByRole("region", { name: "Chosen key" });
+const detail = (page: Page) => page.getByRole("region", { name: "Selected key" });
 
 /** Waits until the snapshot on screen is open. A throw-away etcd is restored for it. */
-const opened = (page: Page) => expect(page.getByText("You look into a snapshot, not into the cluster")).toBeVisible({ timeout: 120_000 });
+const opened = (page: Page) => expect(page.getByText("You are viewing a snapshot, not the live cluster")).toBeVisible({ timeout: 120_000 });
 
 /** Leaves nothing open: there are two at most. */
 async function closeAll(server: TestConsole & { api: { list(path: string): Promise<{ id: string }[]>; call(method: string, path: string): Promise<unknown> } }) {
@@ -23,11 +23,11 @@ test("a snapshot says how it is proven, and shows what lies beside it", async ({
   await open(page, `/snapshots/${snapshot.id}`);
   await live(page);
   await expect(page.getByRole("heading", { level: 1 })).toHaveText(snapshot.name);
-  const proof = page.getByRole("region", { name: "Proof" });
-  await expect(proof.getByText("there, and right")).toBeVisible();
+  const proof = page.getByRole("region", { name: "Verification" });
+  await expect(proof.getByText("valid", { exact: true })).toBeVisible();
   await expect(proof.getByRole("button", { name: `Copy ${snapshot.sha256}` })).toBeVisible();
-  await page.getByRole("button", { name: "Show what lies beside it" }).click();
-  const beside = page.getByRole("region", { name: "Beside it" });
+  await page.getByRole("button", { name: "Show files" }).click();
+  const beside = page.getByRole("region", { name: "Manifest and configuration files" });
   await expect(beside.getByText(new RegExp(`SHA-256 ${snapshot.sha256}`))).toBeVisible();
   for (const file of ["/etc/etcd/etcd.conf", "etcd.service"]) {
     await expect(beside.getByText(file, { exact: true }), "one of each member").toHaveCount(cluster.hosts.length);
@@ -37,10 +37,10 @@ test("a snapshot says how it is proven, and shows what lies beside it", async ({
   const rows = await server.api.list("/audit");
   expect(rows.some((row: { action: string; object: string }) => row.action === "snapshot.bundle" && row.object === snapshot.name)).toBe(true);
 
-  await page.getByRole("region", { name: "What can be done with it" }).getByRole("button", { name: "Drill" }).click();
+  await page.getByRole("region", { name: "Actions" }).getByRole("button", { name: "Run restore drill" }).click();
   const drills = page.getByRole("region", { name: "Restore drills" });
-  await expect(drills.getByText(/^Came back right, \d/)).toBeVisible({ timeout: 120_000 });
-  await expect(proof.getByText("not gone through yet")).toHaveCount(0);
+  await expect(drills.getByText(/^Passed, \d/)).toBeVisible({ timeout: 120_000 });
+  await expect(proof.getByText("not verified yet")).toHaveCount(0);
   await shotsWideAndNarrow(page, "snapshot");
 });
 
@@ -59,8 +59,8 @@ test("a viewer sees a snapshot and none of what is in it", async ({ page, consol
   const snapshot = await takeSnapshot(server.api, cluster.id);
   await logIn(page, server.logins.viewer);
   await open(page, `/snapshots/${snapshot.id}`);
-  await expect(page.getByRole("region", { name: "Proof" })).toBeVisible();
-  await expect(page.getByRole("region", { name: "Beside it" })).toHaveCount(0);
+  await expect(page.getByRole("region", { name: "Verification" })).toBeVisible();
+  await expect(page.getByRole("region", { name: "Manifest and configuration files" })).toHaveCount(0);
   await expect(page.getByRole("link", { name: "Open", exact: true })).toHaveCount(0);
 });
 
@@ -78,7 +78,7 @@ test("keys of a snapshot are browsed, and one that was deleted comes back by an 
     await row(page, /^\/back\//).click();
     await tree(page).getByTitle("/back/kept", { exact: true }).click();
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("as it was");
-    for (const gone of ["Edit", "Delete", "Watch", "On every member"]) {
+    for (const gone of ["Edit", "Delete", "Watch", "All members"]) {
       await expect(detail(page).getByRole("button", { name: gone, exact: true })).toHaveCount(0);
     }
     await expect(page.getByRole("button", { name: "New key" })).toHaveCount(0);
@@ -87,7 +87,7 @@ test("keys of a snapshot are browsed, and one that was deleted comes back by an 
     await detail(page).getByRole("button", { name: "Restore this key…" }).click();
     const dialog = page.getByRole("dialog", { name: "Restore to a cluster" });
     await expect(dialog.getByLabel("Cluster")).toHaveValue(cluster.id);
-    await dialog.getByRole("button", { name: "Go on to the import" }).click();
+    await dialog.getByRole("button", { name: "Continue to import" }).click();
     await expect(page.getByRole("heading", { level: 1, name: "Import keys" })).toBeVisible();
     await page.getByRole("button", { name: "Review the plan" }).click();
     await page.getByRole("button", { name: "Import", exact: true }).click({ timeout: 60_000 });
@@ -110,14 +110,14 @@ test("a snapshot is compared with the live cluster and with another snapshot", a
     await logIn(page, server.logins.admin);
     await open(page, `/snapshots/${first.id}`);
     await page.getByRole("link", { name: "Compare…" }).click();
-    await page.getByLabel("Keys that start with (empty: all)").fill("/compared/", { timeout: 120_000 });
+    await page.getByLabel("Prefix (empty for all keys)").fill("/compared/", { timeout: 120_000 });
     await page.getByRole("button", { name: "Compare", exact: true }).click();
     const differences = page.getByRole("region", { name: "Differences" });
-    await expect(differences.getByText("0 only here · 1 only there · 1 differ · 1 the same")).toBeVisible({ timeout: 30_000 });
+    await expect(differences.getByText("0 only in source · 1 only in target · 1 different · 1 identical")).toBeVisible({ timeout: 30_000 });
     await shotsWideAndNarrow(page, "snapshot-compare");
-    await page.getByLabel("With those of").selectOption({ label: second.name });
+    await page.getByLabel("Compare with").selectOption({ label: second.name });
     await page.getByRole("button", { name: "Compare", exact: true }).click();
-    await expect(differences.getByText("0 only here · 0 only there · 1 differ · 1 the same")).toBeVisible({ timeout: 120_000 });
+    await expect(differences.getByText("0 only in source · 0 only in target · 1 different · 1 identical")).toBeVisible({ timeout: 120_000 });
   } finally {
     await closeAll(server);
     etcdctl(cluster, "del --prefix /compared/");
