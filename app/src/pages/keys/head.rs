@@ -38,7 +38,7 @@ pub(super) fn head(browser: Browser, search: Search, many: Many) -> AnyView {
         let bin = Callback::new(move |()| undoing.set(true));
         view! {
             <Button label="New key" look=Look::Primary on_press=create/>
-            <Button label="Undo history" on_press=bin/>
+            <Button label="Recent changes" on_press=bin/>
         }
         .into_any()
     });

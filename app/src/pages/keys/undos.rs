@@ -19,7 +19,7 @@ use quorate_domain::{Action, keys::KeyUndo};
 
 /// The dialog.
 pub(super) fn dialog(browser: Browser, open: RwSignal<bool>) -> AnyView {
-    view! { <Dialog open=open title="Undo history">{move || content(browser, open)}</Dialog> }.boxed()
+    view! { <Dialog open=open title="Recent changes">{move || content(browser, open)}</Dialog> }.boxed()
 }
 
 fn content(browser: Browser, open: RwSignal<bool>) -> AnyView {
