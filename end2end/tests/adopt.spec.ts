@@ -25,27 +25,27 @@ test("a cluster is adopted from an endpoint, and what was and was not learned is
   // What cannot be right is said at its field, and what was typed stays.
   await page.getByLabel("Cluster name").fill("orders");
   await review.click();
-  await expect(page.getByText("Give the client URL of a member, or choose a host that runs one")).toBeVisible();
+  await expect(page.getByText("Enter the client URL of a member, or select a host that runs a member")).toBeVisible();
   await page.getByLabel("Endpoint").fill(`http://10.77.0.1${first.number}:9`);
   await review.click();
-  await expect(page.getByText("connection refused: nothing listens there")).toBeVisible({ timeout: 30_000 });
-  await page.getByText("Certificates and login").click();
+  await expect(page.getByText("connection refused")).toBeVisible({ timeout: 30_000 });
+  await page.getByText("Certificates and credentials").click();
   await page.getByLabel("Private key").fill("not a key");
   await review.click();
-  await expect(page.getByText("Give the certificate that this key belongs to")).toBeVisible({ timeout: 30_000 });
+  await expect(page.getByText("Provide the client certificate for this private key")).toBeVisible({ timeout: 30_000 });
   await shotsWideAndNarrow(page, "adopt");
   await page.getByLabel("Private key").fill("");
   await page.getByLabel("Endpoint").fill(`http://10.77.0.1${first.number}:2379`);
   await review.click();
 
   await expect(page.getByRole("heading", { level: 2, name: "Adopt orders: 3 members, etcd 3.5.16" })).toBeVisible({ timeout: 60_000 });
-  await expect(page.getByText("Take the cluster under management; nothing is changed, neither on hosts nor in it")).toBeVisible();
-  await expect(page.getByText("etcd ignores ETCD_LOG_LEVEL beside its configuration file")).toBeVisible();
+  await expect(page.getByText("Add the cluster to the console without changing the cluster or its hosts")).toBeVisible();
+  await expect(page.getByText("etcd ignores ETCD_LOG_LEVEL because it uses a configuration file")).toBeVisible();
   await shotsWideAndNarrow(page, "adopt-plan");
   await page.getByRole("button", { name: "Adopt", exact: true }).click();
   await reauthenticate(page, server.logins.admin.password);
   await expectOutcome(page.getByText("Done and verified"), 60_000);
-  await page.getByRole("link", { name: "To the cluster" }).click();
+  await page.getByRole("link", { name: "View cluster" }).click();
   await live(page);
   await expect(page.locator(".cluster-health")).toHaveText("Healthy: 3 of 3 voters, can lose 1", { timeout: 30_000 });
   expect(running(), "the same process, the same file").toBe(before);

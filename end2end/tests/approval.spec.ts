@@ -13,7 +13,7 @@ test("what can destroy is asked for by one and started by another @soak", async 
   const theirs = await redeem(browser, server.url, await invite(page, name, "admin", admin.password));
   const recovery = await enrol(theirs);
   const sendCode = async () => {
-    const dialog = theirs.getByRole("dialog", { name: "Your password again" });
+    const dialog = theirs.getByRole("dialog", { name: "Confirm your password" });
     await dialog.getByLabel("Code").fill(recovery.pop()!);
     await reauthenticate(theirs, PASSWORD);
   };
@@ -21,41 +21,42 @@ test("what can destroy is asked for by one and started by another @soak", async 
   // Narrowed on one cluster: what a viewer may not is not offered there, and refused.
   const setRole = async (role: string) => {
     await setClusterRole(page, name, cluster.name, role);
-    await expect(theirs.getByText("Your session ended")).toBeVisible({ timeout: 20_000 });
+    await expect(theirs.getByText("Your session has ended")).toBeVisible({ timeout: 20_000 });
     await logInWith(theirs, name, recovery.pop()!);
     await onClusters(theirs);
   };
   await setRole("viewer");
   await open(theirs, `/clusters/${cluster.id}`);
-  await expect(theirs.getByRole("button", { name: "Two-person rule…" })).toHaveCount(0);
+  await expect(theirs.getByRole("button", { name: "Actions", exact: true })).toHaveCount(0);
   const rule = { data: { cluster: cluster.id, on: true, reason: "denied" }, headers: { origin: server.url } };
   expect((await theirs.request.post(`${server.url}/rpc/two_person_rule`, rule)).status()).toBe(403);
   await setRole("");
 
   // The rule, and a request that waits.
   await open(page, "/approvals");
-  await expect(page.getByText("Nothing waits for a second person")).toBeVisible();
+  await expect(page.getByText("No approval requests")).toBeVisible();
   await shotsWideAndNarrow(page, "approvals-none");
   const switchRule = async (press: string, reason: string) => {
     await open(page, `/clusters/${cluster.id}`);
-    await page.getByRole("button", { name: "Two-person rule…" }).click();
+    await page.getByRole("button", { name: "Actions", exact: true }).click();
+    await page.getByRole("menuitem", { name: "Two-person rule…" }).click();
     const dialog = page.getByRole("dialog", { name: "Two-person rule" });
     await dialog.getByRole("button", { name: press }).click();
-    await reauthenticateIfAsked(page, dialog.getByText(/Say why/), admin.password);
-    await expect(dialog.getByText(/Say why/)).toBeVisible();
+    await reauthenticateIfAsked(page, dialog.getByText(/Enter a reason/), admin.password);
+    await expect(dialog.getByText(/Enter a reason/)).toBeVisible();
     await dialog.getByLabel("Reason").fill(reason);
     await dialog.getByRole("button", { name: press }).click();
   };
   expectedTrouble.push(...refusal(422, "/rpc/"));
-  await switchRule("Switch it on", "this is prod");
-  await expect(page.getByText("The two-person rule is on")).toBeVisible();
+  await switchRule("Enable", "this is prod");
+  await expect(page.getByText("Two-person rule enabled")).toBeVisible();
   await page.getByRole("link", { name: "Rolling restart" }).click();
   const review = page.getByRole("region", { name: "Plan", exact: true });
-  await expect(review.getByText("This needs a second person")).toBeVisible({ timeout: 60_000 });
+  await expect(review.getByText("Approval required")).toBeVisible({ timeout: 60_000 });
   await review.getByLabel("Reason").fill("new kernel");
   await shotsWideAndNarrow(page, "review-second-person");
-  await review.getByRole("button", { name: "Ask for approval" }).click();
-  await expect(page.getByText("Waits for a second person")).toBeVisible({ timeout: 60_000 });
+  await review.getByRole("button", { name: "Request approval" }).click();
+  await expect(page.getByText("Awaiting approval")).toBeVisible({ timeout: 60_000 });
   await expect(page).toHaveURL(/\/approvals\/ap-/);
   await expect(page.getByRole("button", { name: "Withdraw…" })).toBeVisible();
   await expect(page.getByRole("button", { name: "Approve…" })).toHaveCount(0);
@@ -63,16 +64,16 @@ test("what can destroy is asked for by one and started by another @soak", async 
 
   // The other one finds it where operations are, and reviews the very same plan.
   await open(theirs, `/clusters/${cluster.id}`);
-  await theirs.getByRole("link", { name: "1 request waits for a second person" }).click();
-  await expect(theirs.getByRole("heading", { name: "Waiting for a second person" })).toBeVisible();
+  await theirs.getByRole("link", { name: "1 request is awaiting approval" }).click();
+  await expect(theirs.getByRole("heading", { name: "Pending approval requests" })).toBeVisible();
   await theirs.getByRole("link", { name: /restart 3 members/ }).first().click();
   await expect(theirs.getByText("new kernel")).toBeVisible();
   await hydrated(theirs);
   await live(theirs);
-  await expect(theirs.getByText("The plan is still the same as when this was asked for.")).toBeVisible({ timeout: 60_000 });
+  await expect(theirs.getByText("The plan has not changed since the request was submitted.")).toBeVisible({ timeout: 60_000 });
   await shotsWideAndNarrow(theirs, "approval");
   await theirs.getByRole("button", { name: "Approve…" }).click();
-  const approve = theirs.getByRole("dialog", { name: "Approve this?" });
+  const approve = theirs.getByRole("dialog", { name: "Approve this request?" });
   await approve.getByLabel("Reason").fill("agreed");
   await approve.getByRole("button", { name: "Approve" }).click();
   await sendCode();
@@ -83,28 +84,28 @@ test("what can destroy is asked for by one and started by another @soak", async 
   await shotsWideAndNarrow(theirs, "operation-approved");
 
   // The other one says no, and why; asked again, both switch it off.
-  await switchRule("Ask to switch it off", "it is in the way");
+  await switchRule("Request to disable", "it is in the way");
   await expect(page).toHaveURL(/\/approvals\/ap-/);
   await open(theirs, new URL(page.url()).pathname);
   await theirs.getByRole("button", { name: "Reject…" }).click();
-  const reject = theirs.getByRole("dialog", { name: "Reject this?" });
+  const reject = theirs.getByRole("dialog", { name: "Reject this request?" });
   await reject.getByLabel("Reason").fill("not before the evening");
   await reject.getByRole("button", { name: "Reject" }).click();
   await expect(page.getByText(`Rejected by ${name}`)).toBeVisible();
   await expect(page.getByRole("region", { name: "Request", exact: true })).toContainText("not before the evening");
-  await switchRule("Ask to switch it off", "the day is over");
+  await switchRule("Request to disable", "the day is over");
   await expect(page).toHaveURL(/\/approvals\/ap-/);
   await open(theirs, new URL(page.url()).pathname);
   await theirs.getByRole("button", { name: "Approve…" }).click();
   await approve.getByLabel("Reason").fill("good night");
   await approve.getByRole("button", { name: "Approve" }).click();
-  const asked = theirs.getByRole("dialog", { name: "Your password again" });
-  await expect(asked.or(theirs.getByText("The two-person rule is off"))).toBeVisible();
+  const asked = theirs.getByRole("dialog", { name: "Confirm your password" });
+  await expect(asked.or(theirs.getByText("Two-person rule disabled"))).toBeVisible();
   if (await asked.isVisible()) await sendCode();
-  await expect(theirs.getByText("The two-person rule is off")).toBeVisible();
+  await expect(theirs.getByText("Two-person rule disabled")).toBeVisible();
   await expect(page.getByText(`Approved by ${name}`)).toBeVisible();
   await open(page, `/clusters/${cluster.id}`);
-  await expect(page.getByText(/switched the two-person rule off: the day is over/)).toBeVisible();
+  await expect(page.getByText(/disabled the two-person rule: the day is over/)).toBeVisible();
   await theirs.context().close();
 });
 
@@ -119,10 +120,10 @@ test("a second admin reviews the plan of a request and rejects it", async ({ pag
     await logIn(page, reviewer);
     await open(page, `/approvals/${request}`);
     await expect(page.getByText("new kernel")).toBeVisible();
-    await expect(page.getByText("The plan is still the same as when this was asked for.")).toBeVisible({ timeout: 60_000 });
+    await expect(page.getByText("The plan has not changed since the request was submitted.")).toBeVisible({ timeout: 60_000 });
     await shotsWideAndNarrow(page, "approval-review");
     await page.getByRole("button", { name: "Reject…" }).click();
-    const reject = page.getByRole("dialog", { name: "Reject this?" });
+    const reject = page.getByRole("dialog", { name: "Reject this request?" });
     await reject.getByLabel("Reason").fill("not today");
     await reject.getByRole("button", { name: "Reject" }).click();
     await expect(page.getByText(`Rejected by ${reviewer.name}`)).toBeVisible();

@@ -15,7 +15,7 @@ test("drift of one member is shown as a difference and repaired", async ({ page,
   const of = (name: string) => page.getByRole("region", { name, exact: true });
   await expect(of(drifted.name)).toContainText("2 differences", { timeout: 30_000 });
   await expect(of(drifted.name)).toContainText("quota-backend-bytes: 99999999, expected 2147483648");
-  for (const other of [cluster.hosts[0], cluster.hosts[2]]) await expect(of(other.name)).toContainText("as expected");
+  for (const other of [cluster.hosts[0], cluster.hosts[2]]) await expect(of(other.name)).toContainText("no drift");
   await of(drifted.name).locator("summary", { hasText: "/etc/etcd/etcd.conf" }).click();
   await expect(of(drifted.name).locator(".diff-added")).toContainText("quota-backend-bytes: 2147483648");
   await shotsWideAndNarrow(page, "config-drift");
@@ -26,6 +26,6 @@ test("drift of one member is shown as a difference and repaired", async ({ page,
   await reauthenticate(page, server.logins.admin.password);
   await expectOutcome(page.getByText("Done and verified"), 60_000);
   await open(page, `/clusters/${cluster.id}/config`);
-  await expect(page.getByText("as expected", { exact: true }).first()).toBeVisible({ timeout: 30_000 });
-  for (const host of cluster.hosts) await expect(of(host.name).getByRole("heading")).toContainText("as expected");
+  await expect(page.getByText("no drift", { exact: true }).first()).toBeVisible({ timeout: 30_000 });
+  for (const host of cluster.hosts) await expect(of(host.name).getByRole("heading")).toContainText("no drift");
 });

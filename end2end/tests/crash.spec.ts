@@ -15,14 +15,14 @@ test("an install survives the console's death, on the hosts and on the page @soa
   const running = states.filter({ hasText: /^\s*running\s*$/ });
   await expect(running).toHaveCount(1);
   await server.stop("SIGKILL");
-  await expect(page.getByText("connection lost, trying again")).toBeAttached();
+  await expect(page.getByText("connection lost, reconnecting")).toBeAttached();
   expect((await states.allInnerTexts()).some((state) => state.trim() !== "done"), "it was in the middle").toBe(true);
   await server.start();
   await live(page);
   await expectOutcome(page.getByText("Done and verified"), 90_000);
   await expect(states).toHaveText(new Array(await states.count()).fill("done"));
   await expectSameDocument(page);
-  await page.getByRole("link", { name: "To the cluster" }).click();
+  await page.getByRole("link", { name: "View cluster" }).click();
   await expect(page.locator(".cluster-health")).toHaveText("Healthy: 3 of 3 voters, can lose 1", { timeout: 30_000 });
   const { log } = await server.api.get(`/operations/${id}`);
   const starts = log.filter((entry: { kind: string }) => entry.kind === "started").map((entry: { step: number }) => entry.step);
@@ -43,7 +43,7 @@ test("an install goes on when the browser is closed, and a new one shows all of 
   const states = page.locator(".step-state");
   await expect(states).toHaveText(new Array(await states.count()).fill("done"));
   // What was printed while nobody watched is there, too.
-  const start = page.locator(".step", { hasText: "Enable and start etcd on the others" }).locator("details.output");
+  const start = page.locator(".step", { hasText: "Enable and start etcd on the remaining hosts" }).locator("details.output");
   await start.locator("summary").click();
   for (const host of wipedHosts) await expect(start).toContainText(host.name);
   await expect(start).toContainText("systemctl start --no-block etcd.service");

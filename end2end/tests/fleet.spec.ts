@@ -10,11 +10,12 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
   await open(page, `/clusters/${cluster.id}`);
   await live(page);
 
-  await page.getByRole("button", { name: "Labels…" }).click();
+  await page.getByRole("button", { name: "Actions", exact: true }).click();
+  await page.getByRole("menuitem", { name: "Edit labels…" }).click();
   const labels = page.getByRole("dialog", { name: "Labels" });
   await labels.getByLabel("Labels").fill("env");
   await labels.getByRole("button", { name: "Save" }).click();
-  await expect(labels.getByText("write key=value")).toBeVisible();
+  await expect(labels.getByText("use key=value")).toBeVisible();
   await labels.getByLabel("Labels").fill("team=db env=prod");
   await labels.getByRole("button", { name: "Save" }).click();
   await expect(page.getByRole("list", { name: "Labels" })).toHaveText("env=prodteam=db");
@@ -25,7 +26,7 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
   const field = page.getByRole("searchbox", { name: "Filter clusters" });
   await field.fill("env=test");
   await expect(row).toHaveCount(0);
-  await expect(page.getByText("The filter leaves out 1 cluster.")).toBeVisible();
+  await expect(page.getByText("1 cluster hidden by the filter.")).toBeVisible();
   await field.fill("env=prod");
   await field.press("Enter");
   await expect(row).toHaveCount(1);
@@ -50,25 +51,26 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
 
   await open(page, `/clusters/${cluster.id}`);
   await live(page);
-  await page.getByRole("button", { name: "Maintenance…" }).click();
-  const maintenance = page.getByRole("dialog", { name: "Maintenance" });
-  await maintenance.getByRole("button", { name: "Set" }).click();
-  await expect(maintenance.getByText("Say why")).toBeVisible();
+  await page.getByRole("button", { name: "Actions", exact: true }).click();
+  await page.getByRole("menuitem", { name: "Schedule maintenance…" }).click();
+  const maintenance = page.getByRole("dialog", { name: "Maintenance window" });
+  await maintenance.getByRole("button", { name: "Schedule" }).click();
+  await expect(maintenance.getByText("Enter a reason")).toBeVisible();
   await maintenance.getByLabel("Reason").fill("new disks");
-  await maintenance.getByLabel("Lasts").selectOption({ label: "2 h" });
-  await maintenance.getByRole("button", { name: "Set" }).click();
+  await maintenance.getByLabel("Duration").selectOption({ label: "2 h" });
+  await maintenance.getByRole("button", { name: "Schedule" }).click();
   await expect(page.getByText(/Under maintenance by e2e-operator until .* left\): new disks/)).toBeVisible();
   await shotsWideAndNarrow(page, "cluster-maintenance");
 
   const other = server.api.begin("rolling_restart", { cluster: cluster.id });
-  await expect(other).rejects.toThrow(/409.*under maintenance until .*: new disks/);
+  await expect(other).rejects.toThrow(/409.*has a maintenance window on .* until .*: new disks/);
 
   const lost = cluster.hosts[2];
   try {
     await labAsync(["exec", lost.number, "systemctl", "stop", "etcd"]);
     await open(page, "/");
     await live(page);
-    const silenced = page.getByRole("region", { name: "Silenced by maintenance" });
+    const silenced = page.getByRole("region", { name: "Silenced by a maintenance window" });
     await expect(silenced).toContainText("At risk: 2 of 3 voters", { timeout: 20_000 });
     await expect(page.getByRole("region", { name: "Needs attention" })).toHaveCount(0);
     await expect(row).toContainText("Silenced: At risk");
@@ -80,7 +82,7 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
   await server.api.healthy(cluster.name);
   await open(page, `/clusters/${cluster.id}`);
   await page.getByRole("button", { name: "End maintenance…" }).click();
-  await page.getByRole("dialog", { name: "End the maintenance?" }).getByRole("button", { name: "End it" }).click();
+  await page.getByRole("dialog", { name: "End the maintenance window?" }).getByRole("button", { name: "End maintenance" }).click();
   await expect(page.getByText(/Under maintenance by/)).toHaveCount(0);
 });
 
@@ -94,7 +96,7 @@ test("the last hour is drawn and said in words @soak", async ({ page, console: s
   // Members are asked for latencies as rarely, and one answer says nothing without the one before.
   await expect(panel.getByRole("img", { name: /^Peer RTT p99, last hour: \d+\.\d ms now, / })).toBeVisible({ timeout: 120_000 });
   await shotsWideAndNarrow(page, "cluster-last-hour");
-  await expect(page.getByRole("button", { name: "Maintenance…" })).toHaveCount(0);
+  await expect(page.getByRole("button", { name: "Actions", exact: true })).toHaveCount(0);
   const metrics = () => fetch(`${server.url}/metrics`).then((answer) => answer.text());
   const told = new RegExp(`^quorate_cluster_peer_rtt_p99_seconds\\{cluster="${cluster.name}"\\} \\d`, "m");
   await expect.poll(metrics, { timeout: 60_000 }).toMatch(told);

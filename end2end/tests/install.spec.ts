@@ -13,11 +13,11 @@ test("what cannot be is said at its field, before anything is asked of a host", 
   await open(page, "/clusters/install");
   const name = page.getByLabel("Cluster name");
   await review(page);
-  await expect(name).toHaveAccessibleDescription(/Give it a name/);
-  await expect(page.getByText("Choose at least one host; three is the usual number")).toBeVisible();
+  await expect(name).toHaveAccessibleDescription(/Enter a name/);
+  await expect(page.getByText("Select at least one host; three are recommended")).toBeVisible();
   for (const [bad, words] of [
     ["it's", /“'” is not allowed/], ["$(reboot)", /“\$” is not allowed/], ["a b", /a space is not allowed/],
-    ["x".repeat(300), /at most 63 characters; this has 300/], ["etcd🦀", /“🦀” is not allowed/], ["-demo", /Start and end with a letter or digit/],
+    ["x".repeat(300), /at most 63 characters; this name has 300/], ["etcd🦀", /“🦀” is not allowed/], ["-demo", /Start and end with a letter or digit/],
   ] as const) {
     await name.fill(bad);
     await review(page);
@@ -26,7 +26,7 @@ test("what cannot be is said at its field, before anything is asked of a host", 
   }
   await name.fill("demo");
   await choose(page, wipedHosts[0]);
-  await expect(page.getByText("One member cannot be lost")).toBeVisible();
+  await expect(page.getByText("A single member tolerates no failures")).toBeVisible();
   // What becomes known of a host meanwhile takes no field away from whoever types in it.
   await live(page);
   const member = page.getByLabel("Member name");
@@ -36,19 +36,19 @@ test("what cannot be is said at its field, before anything is asked of a host", 
   await expect(member).toBeFocused();
   await expect(member).toHaveValue("first");
   await choose(page, wipedHosts[1]);
-  await expect(page.getByText("Two members are worse than one")).toBeVisible();
+  await expect(page.getByText("Two members are less reliable than one")).toBeVisible();
   await choose(page, wipedHosts[2]);
-  await expect(page.getByText("3 chosen: 2 needed for a quorum, can lose 1.")).toBeVisible();
-  await expect(page.getByText("Two members are worse than one")).toHaveCount(0);
+  await expect(page.getByText("3 selected: quorum 2, failure tolerance 1.")).toBeVisible();
+  await expect(page.getByText("Two members are less reliable than one")).toHaveCount(0);
 
   await page.getByText("Advanced", { exact: true }).click();
   await page.getByLabel("Peer port").fill("2379");
   await page.getByLabel("Data directory").fill("/etc");
-  await page.getByLabel("Another version").fill("latest");
+  await page.getByLabel("Other version").fill("latest");
   await review(page);
-  await expect(page.getByLabel("Peer port")).toHaveAccessibleDescription(/Peers and clients need two ports/);
-  await expect(page.getByLabel("Data directory")).toHaveAccessibleDescription(/a place for the system/);
-  await expect(page.getByText("Something above needs another look.")).toBeVisible();
+  await expect(page.getByLabel("Peer port")).toHaveAccessibleDescription(/The peer port and the client port must differ/);
+  await expect(page.getByLabel("Data directory")).toHaveAccessibleDescription(/is a system location/);
+  await expect(page.getByText("Correct the errors above.")).toBeVisible();
   await shotsWideAndNarrow(page, "install-wrong");
 });
 
@@ -61,7 +61,7 @@ test("the hosts' package managers are a source too @soak", async ({ page, consol
   await expect(page.getByLabel("Download URL")).toBeVisible();
   await page.getByLabel("Binaries").selectOption("package");
   await expect(page.getByLabel("Download URL")).toHaveCount(0);
-  await expect(page.getByText("Choose hosts first")).toBeVisible();
+  await expect(page.getByText("Select hosts first")).toBeVisible();
   for (const host of wipedHosts) await choose(page, host);
   // What all of them offer, and nothing else.
   await expect(page.getByRole("radio", { name: "3.5.16" })).toBeChecked();
@@ -69,9 +69,9 @@ test("the hosts' package managers are a source too @soak", async ({ page, consol
   await shotsWideAndNarrow(page, "install-packages");
   await review(page);
   await expect(page.getByRole("heading", { level: 2, name: "Install packaged: 3 members, etcd 3.5.16" })).toBeVisible({ timeout: 30_000 });
-  await expect(page.getByText(/Never purge the package/)).toBeVisible();
-  const packages = page.getByRole("list", { name: "Steps" }).locator(".step", { hasText: "by the package manager" });
-  await packages.locator("summary", { hasText: "What runs" }).click();
+  await expect(page.getByText(/Do not purge the package/)).toBeVisible();
+  const packages = page.getByRole("list", { name: "Steps" }).locator(".step", { hasText: "with the package manager" });
+  await packages.locator("summary", { hasText: "Details" }).click();
   await expect(packages).toContainText("etcd-server=3.5.16-4 etcd-client=3.5.16-4");
   await expect(page.getByRole("button", { name: "Install", exact: true })).toBeEnabled();
 });
@@ -89,33 +89,34 @@ test("a cluster is installed: wizard, plan, password, run, overview", async ({ p
   await page.getByRole("radio", { name: "3.5.16" }).check();
   await page.getByLabel("Download URL").fill(MIRROR);
   // What this source lacks is said, the newest 3.5 that it has is proposed, and what was chosen stays.
-  await expect(page.locator(".choice", { hasText: "3.5.33" })).toContainText("not at this source");
-  await expect(page.locator(".choice", { hasText: "3.5.30" }).filter({ hasText: "proposed" })).toHaveCount(1);
+  await expect(page.locator(".choice", { hasText: "3.5.33" })).toContainText("not available from this source");
+  await expect(page.locator(".choice", { hasText: "3.5.30" }).filter({ hasText: "recommended" })).toHaveCount(1);
   await expect(page.getByRole("radio", { name: "3.5.16" })).toBeChecked();
+  await expect(page.getByRole("checkbox", { name: "Take a snapshot every day" })).toBeChecked();
   await shotsWideAndNarrow(page, "install-wizard");
   await review(page);
 
   // The plan: what, which checks, which warnings, each command and each file.
   await expect(page.getByRole("heading", { level: 2, name: "Install demo: 3 members, etcd 3.5.16" })).toBeVisible({ timeout: 30_000 });
-  await expect(page.getByText("can be undone at every step")).toBeVisible();
-  await expect(page.getByText(/Plain http: whoever reaches port 2379 or 2380/)).toBeVisible();
+  await expect(page.getByText("can be rolled back at any step")).toBeVisible();
+  await expect(page.getByText(/plain HTTP\. Anyone who can reach port 2379 or 2380/)).toBeVisible();
   await expect(page.getByText(/etcd 3\.5\.16 \(.*\): /).first()).toBeVisible();
-  await expect(page.getByRole("heading", { level: 3, name: /Checks .*\d+ fine/ })).toBeVisible();
+  await expect(page.getByRole("heading", { level: 3, name: /Checks .*\d+ passed/ })).toBeVisible();
   const steps = page.getByRole("list", { name: "Steps" }).locator(".step");
   const count = await steps.count();
   expect(count).toBeGreaterThanOrEqual(6);
   const files = steps.filter({ hasText: "write etcd.conf" });
-  await files.locator("summary", { hasText: "What runs" }).click();
+  await files.locator("summary", { hasText: "Details" }).click();
   await files.locator("summary", { hasText: "/etc/etcd/etcd.conf" }).first().click();
   await expect(files.locator(".diff").first()).toContainText("initial-cluster");
-  const binaries = steps.filter({ hasText: "put etcd, etcdctl and etcdutl" });
-  await binaries.locator("summary", { hasText: "What runs" }).click();
+  const binaries = steps.filter({ hasText: "Install etcd, etcdctl and etcdutl" });
+  await binaries.locator("summary", { hasText: "Details" }).click();
   await expect(binaries.locator("pre").first()).toContainText("#");
   await shotsWideAndNarrow(page, "install-plan");
 
   // The password again; a wrong one changes nothing.
   await page.getByRole("button", { name: "Install", exact: true }).click();
-  const dialog = page.getByRole("dialog", { name: "Your password again" });
+  const dialog = page.getByRole("dialog", { name: "Confirm your password" });
   await expect(dialog).toBeVisible();
   await shots(page, "reauthenticate");
   const before = await server.api.list("/operations");
@@ -150,19 +151,21 @@ test("a cluster is installed: wizard, plan, password, run, overview", async ({ p
   await page.reload();
   await expect(states).toHaveText(shownLive);
 
-  await page.getByRole("link", { name: "To the cluster" }).click();
+  await page.getByRole("link", { name: "View cluster" }).click();
   await expect(page.getByRole("heading", { level: 1, name: "demo" })).toBeVisible();
   await live(page);
   await expect(page.locator(".cluster-health")).toHaveText("Healthy: 3 of 3 voters, can lose 1");
   await expect(page.locator(".cluster-facts")).toHaveText(/^leader lab\d · etcd 3\.5\.16 · rev \d+ · no backup yet$/);
   const members = page.getByRole("region", { name: "Members", exact: true });
-  await expect(members.getByRole("cell", { name: "Answers" })).toHaveCount(3);
+  await expect(members.getByRole("cell", { name: "Healthy" })).toHaveCount(3);
   await expect(members.getByText("leader", { exact: true })).toHaveCount(1);
   await expect(members.getByRole("cell", { name: "active", exact: true })).toHaveCount(3);
   for (const host of wipedHosts) await expect(members).toContainText(`http://${host.address}:2380`);
-  await expect(page.getByText("Plain http: whoever reaches")).toBeVisible();
+  await expect(page.getByText("TLS is not enabled. Anyone who can reach")).toBeVisible();
+  const { id } = await server.api.healthy("demo");
+  expect(await server.api.list(`/clusters/${id}/schedules`)).toMatchObject([{ given: { cron: "0 2 * * *", time_zone: "UTC", enabled: true } }]);
 
   // The console's own answer for hosts that are in use now.
   await open(page, "/clusters/install");
-  await expect(page.getByText("carries a cluster already")).toHaveCount(3);
+  await expect(page.getByText("already in a cluster")).toHaveCount(3);
 });

@@ -30,9 +30,9 @@ test("a leader without power: new leader, silent member, member back", async ({ 
     await labAsync(["kill", lost.number]);
     await expect(facts(page)).toHaveText(new RegExp(`^leader lab(?!${lost.number})\\d`), { timeout: 20_000 });
     await expect(row).toContainText(/Unreachable since \d\d:\d\d:\d\d UTC/, { timeout: 20_000 });
-    await expect(health(page)).toHaveText("At risk: 2 of 3 voters, the next loss stops writes");
-    await expect(timeline).toContainText(`${lost.name} stopped answering`);
-    await expect(timeline).toContainText(/lab\d leads/);
+    await expect(health(page)).toHaveText("At risk: 2 of 3 voters, one more failure stops writes");
+    await expect(timeline).toContainText(`${lost.name} became unreachable`);
+    await expect(timeline).toContainText(/lab\d was elected leader/);
     await shotsWideAndNarrow(page, "cluster-at-risk");
 
     const attention = fleet.getByRole("region", { name: "Needs attention" });
@@ -45,8 +45,8 @@ test("a leader without power: new leader, silent member, member back", async ({ 
   }
   await page.bringToFront();
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1", { timeout: 60_000 });
-  await expect(row).toContainText("Answers");
-  await expect(timeline).toContainText(`${lost.name} answers again`);
+  await expect(row).toContainText("Healthy");
+  await expect(timeline).toContainText(`${lost.name} is reachable again`);
   await expect(fleet.getByRole("region", { name: "Needs attention" })).toHaveCount(0);
   await expectSameDocument(page);
 });
@@ -58,7 +58,7 @@ test("a console that goes away is said on the page, and found again without a re
   await live(page);
   await markDocument(page);
   await server.stop();
-  await expect(page.getByText("connection lost, trying again")).toBeAttached();
+  await expect(page.getByText("connection lost, reconnecting")).toBeAttached();
   await expect(health(page)).toContainText("Stale since", { timeout: 20_000 });
   await server.start();
   await live(page);

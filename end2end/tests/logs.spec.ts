@@ -12,7 +12,7 @@ test("logs of all members are followed, filtered, paused and explained", async (
   await page.getByRole("link", { name: "Logs", exact: true }).click();
   const lines = page.getByRole("list", { name: "Log lines, newest first" }).getByRole("listitem");
   const status = page.getByRole("region", { name: "Logs" }).getByRole("status");
-  await expect(status).toContainText("new ones come by themselves", { timeout: 30_000 });
+  await expect(status).toContainText(": following", { timeout: 30_000 });
   for (const host of cluster.hosts) await expect(lines.filter({ hasText: host.name }).first()).toBeVisible({ timeout: 30_000 });
 
   // Somebody of another cluster knocks at the peer port.
@@ -22,9 +22,9 @@ test("logs of all members are followed, filtered, paused and explained", async (
   await expect(knocked.first()).toBeVisible({ timeout: 30_000 });
   await expect(knocked.first()).toContainText(first.name);
   await expect(knocked.first()).toContainText("warn");
-  await knocked.first().getByText("What this means").click();
-  await expect(knocked.first()).toContainText("belongs to another cluster");
-  await expect(knocked.first().getByRole("link", { name: "To the members" })).toHaveAttribute("href", `/clusters/${cluster.id}`);
+  await knocked.first().getByText("Explanation").click();
+  await expect(knocked.first()).toContainText("A member of another cluster");
+  await expect(knocked.first().getByRole("link", { name: "View members" })).toHaveAttribute("href", `/clusters/${cluster.id}`);
   await shotsWideAndNarrow(page, "logs");
 
   await page.getByLabel("Member", { exact: true }).selectOption(second.name);
@@ -32,19 +32,19 @@ test("logs of all members are followed, filtered, paused and explained", async (
   await expect(lines.first()).toContainText(second.name);
   await page.getByLabel("Member", { exact: true }).selectOption("");
   await page.getByLabel("Level").selectOption("warn");
-  await page.getByLabel("Containing").fill("MISMATCH");
+  await page.getByLabel("Search", { exact: true }).fill("MISMATCH");
   await expect(lines).toHaveCount(await knocked.count());
-  await page.getByLabel("Containing").fill("no line says this");
+  await page.getByLabel("Search", { exact: true }).fill("no line says this");
   await expect(lines).toHaveCount(0);
   await expect(status).toContainText(/^0 of \d+ lines/);
-  await page.getByLabel("Containing").fill("mismatch");
+  await page.getByLabel("Search", { exact: true }).fill("mismatch");
 
   await page.getByRole("button", { name: "Pause" }).click();
   const before = await knocked.count();
   knock("2b");
-  await expect(status).toContainText(/paused, \d+ lines? came since/, { timeout: 30_000 });
+  await expect(status).toContainText(/paused, \d+ lines? received since/, { timeout: 30_000 });
   await expect(knocked).toHaveCount(before);
-  await page.getByRole("button", { name: "Continue" }).click();
+  await page.getByRole("button", { name: "Resume" }).click();
   await expect(knocked).not.toHaveCount(before);
 
   const download = page.waitForEvent("download");

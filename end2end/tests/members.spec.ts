@@ -9,8 +9,8 @@ const health = (page: Page) => page.locator(".cluster-health");
 
 /** Opens what can be done with a member. */
 async function change(page: Page, member: string) {
-  await members(page).getByRole("row", { name: member }).getByRole("button", { name: "Change…" }).click();
-  const dialog = page.getByRole("dialog", { name: `Change ${member}` });
+  await members(page).getByRole("row", { name: member }).getByRole("button", { name: "Actions…" }).click();
+  const dialog = page.getByRole("dialog", { name: `Actions for ${member}` });
   await expect(dialog).toBeVisible();
   return dialog;
 }
@@ -24,7 +24,7 @@ async function runAndReturn(page: Page, button: string, password?: string) {
   if (password) await reauthenticate(page, password);
   await expect(page).toHaveURL(/\/operations\/op-/);
   await expectOutcome(page.getByText("Done and verified"), 120_000);
-  await page.getByRole("link", { name: "To the cluster" }).click();
+  await page.getByRole("link", { name: "View cluster" }).click();
   await live(page);
 }
 
@@ -43,7 +43,7 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   await live(page);
   await page.getByRole("link", { name: "Add members" }).click();
   await page.getByRole("checkbox", { name: third.name }).check();
-  await expect(page.getByText("3 voters then: 2 needed for a quorum, can lose 1.")).toBeVisible();
+  await expect(page.getByText("3 voters after this change: 2 needed for a quorum, can lose 1.")).toBeVisible();
   await page.getByLabel("Download URL").fill(MIRROR);
   await shotsWideAndNarrow(page, "add-member");
   await page.getByRole("button", { name: "Review the plan" }).click();
@@ -55,15 +55,15 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
 
   // Lead: what each choice leaves stands beside it.
   const dialog = await change(page, third.name);
-  await expect(dialog.getByText("3 of 3 alive, can lose 1; after this step 2 of 2 needed, none to spare")).toBeVisible();
+  await expect(dialog.getByText("3 of 3 voters healthy, can lose 1; after this step 2 of 2 needed, no fault tolerance")).toBeVisible();
   await shots(page, "change-member");
-  await dialog.getByRole("link", { name: "Give it the lead" }).click();
-  await runAndReturn(page, "Move");
+  await dialog.getByRole("link", { name: "Transfer leadership" }).click();
+  await runAndReturn(page, "Transfer leadership");
   await expect(page.locator(".cluster-facts")).toHaveText(new RegExp(`^leader ${third.name} `));
 
   // Remove the leader.
   await (await change(page, third.name)).getByRole("link", { name: "Remove" }).click();
-  await expect(page.getByText(/^From now on clients use: /)).toBeVisible({ timeout: 60_000 });
+  await expect(page.getByText(/^New client endpoints: /)).toBeVisible({ timeout: 60_000 });
   await shots(page, "remove-member-plan");
   await runAndReturn(page, "Remove");
   await expect(health(page)).toHaveText("Healthy: 2 of 2 voters, can lose 0");
@@ -73,7 +73,7 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   await server.api.run("add_member", { cluster: id, members: [{ host: hosts[2].id }], download_url: MIRROR });
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1");
   onHost(second.number, "systemctl disable --now etcd && rm -rf /var/lib/etcd/member/wal");
-  await expect(health(page)).toHaveText("At risk: 2 of 3 voters, the next loss stops writes");
+  await expect(health(page)).toHaveText("At risk: 2 of 3 voters, one more failure stops writes");
   const lost = await change(page, second.name);
   await expect(lost.getByRole("link", { name: "Replace" })).toBeVisible();
   await lost.getByRole("link", { name: "Replace" }).click();
@@ -87,17 +87,17 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
 
   // Down to one: an odd number is proposed, one that is no less is refused at the field.
   await page.getByRole("link", { name: "Shrink…" }).click();
-  const size = page.getByLabel("Voters that stay");
+  const size = page.getByLabel("Voters to keep");
   await expect(size).toHaveValue("1");
   expectedTrouble.push(...refusal(422, "/rpc/plan"));
   await size.fill("3");
   await page.getByRole("button", { name: "Review the plan" }).click();
-  await expect(page.getByText("demo has 3 voters: give a smaller number, or add members")).toBeVisible({ timeout: 30_000 });
+  await expect(page.getByText("demo has 3 voters. Enter a smaller number, or add members")).toBeVisible({ timeout: 30_000 });
   await shotsWideAndNarrow(page, "shrink");
   await size.fill("1");
   await page.getByRole("button", { name: "Review the plan" }).click();
-  await expect(page.getByRole("heading", { level: 2, name: /^demo: shrink to 1 voter, without / })).toBeVisible({ timeout: 60_000 });
-  await expect(page.getByText("One member cannot be lost: every restart of it stops the cluster. Use three.")).toBeVisible();
+  await expect(page.getByRole("heading", { level: 2, name: /^demo: shrink to 1 voter by removing / })).toBeVisible({ timeout: 60_000 });
+  await expect(page.getByText("A single member tolerates no failures: every restart stops the cluster. Use three members.")).toBeVisible();
   await shots(page, "shrink-plan");
   await runAndReturn(page, "Shrink");
   await expect(health(page)).toHaveText("Healthy: 1 of 1 voters, can lose 0");
@@ -116,7 +116,7 @@ test("who of Patroni uses the cluster is in sight, and what a gap means to it in
     await expect(patroni.getByRole("row", { name: /pg-main db1 20 s 2 s off/ })).toBeVisible({ timeout: 30_000 });
     await shotsWideAndNarrow(page, "patroni");
     await page.getByRole("link", { name: "Rolling restart" }).click();
-    await expect(page.getByText(/^Patroni's pg-main waits 2 s for etcd, and writes may stop for 2 s: its primary is demoted/)).toBeVisible({ timeout: 60_000 });
+    await expect(page.getByText(/^Patroni cluster pg-main waits 2 s for etcd, but writes may stop for 2 s: its primary will be demoted/)).toBeVisible({ timeout: 60_000 });
   } finally {
     onHost(first, "etcdctl del --prefix /service/");
   }
@@ -135,12 +135,12 @@ test("a member's addresses begin with what it has, and what is wrong is said at 
   const before = await peer.inputValue();
   await peer.fill("ftp://nowhere");
   await page.getByRole("button", { name: "Review the plan" }).click();
-  await expect(page.getByText("This cluster speaks http: begin with http://")).toBeVisible({ timeout: 30_000 });
+  await expect(page.getByText("This cluster uses http: the URL must start with http://")).toBeVisible({ timeout: 30_000 });
   await shotsWideAndNarrow(page, "addresses");
   await peer.fill(before.replace(":2380", ":2390"));
   await page.getByRole("button", { name: "Review the plan" }).click();
-  await expect(page.getByRole("heading", { level: 2, name: `demo: change addresses of ${member.name}` })).toBeVisible({ timeout: 60_000 });
-  await expect(page.getByText(`etcd lists ${member.name} at ${before.replace(":2380", ":2390")}`).first()).toBeVisible();
+  await expect(page.getByRole("heading", { level: 2, name: `demo: change the URLs of ${member.name}` })).toBeVisible({ timeout: 60_000 });
+  await expect(page.getByText(`Update the peer URL of ${member.name} to ${before.replace(":2380", ":2390")}`).first()).toBeVisible();
   await shots(page, "addresses-plan");
 });
 
@@ -151,12 +151,20 @@ test("a needed member is not offered to go, and a viewer is offered nothing", as
     await logIn(page, server.logins.admin);
     await open(page, `/clusters/${cluster.id}`);
     await live(page);
-    await expect(health(page)).toHaveText("At risk: 2 of 3 voters, the next loss stops writes");
+    await expect(health(page)).toHaveText("At risk: 2 of 3 voters, one more failure stops writes");
     const dialog = await change(page, cluster.hosts[0].name);
-    await expect(dialog.getByText(/would leave 1 of 2 voters alive, and 2 are needed: writes would stop/)).toBeVisible();
+    await expect(dialog.getByText(/would leave 1 of 2 voters healthy, but quorum requires 2: writes would stop/)).toBeVisible();
     await expect(dialog.getByRole("link", { name: "Remove" })).toHaveCount(0);
     await shots(page, "change-member-refused");
+
+    // Without quorum, the actions are disabled and the reason is shown.
+    await page.keyboard.press("Escape");
+    onHost(cluster.hosts[1].number, "systemctl stop etcd");
+    await expect(members(page).getByText(/^Adding, removing and restarting members requires /)).toBeVisible({ timeout: 60_000 });
+    for (const name of ["Rolling restart", "Shrink…", "Add members"]) await expect(members(page).getByRole("button", { name })).toBeDisabled();
+    await expect(members(page).getByRole("button", { name: "Remove" })).toHaveCount(0);
   } finally {
+    onHost(cluster.hosts[1].number, "systemctl start --no-block etcd");
     onHost(stopped.number, "systemctl start etcd");
   }
   await server.api.healthy("demo", 3, 60);
@@ -164,6 +172,7 @@ test("a needed member is not offered to go, and a viewer is offered nothing", as
   await logIn(page, server.logins.viewer);
   await open(page, `/clusters/${cluster.id}`);
   await live(page);
-  await expect(page.getByRole("button", { name: "Change…" })).toHaveCount(0);
+  await expect(page.getByRole("button", { name: "Actions" })).toHaveCount(0);
+  await expect(page.getByRole("button", { name: "Remove" })).toHaveCount(0);
   await expect(page.getByRole("link", { name: "Add members" })).toHaveCount(0);
 });

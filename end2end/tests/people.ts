@@ -12,7 +12,7 @@ export const PASSWORD = "seven slow rivers bend";
 export async function logInWith(page: Page, name: string, code: string) {
   await open(page, "/login");
   await fillLogin(page, name, PASSWORD);
-  await expect(page.getByRole("heading", { name: "Second factor" })).toBeVisible();
+  await expect(page.getByRole("heading", { name: "Two-factor authentication" })).toBeVisible();
   await hydrated(page);
   await page.getByLabel("Code").fill(code);
   await page.getByRole("button", { name: "Log in" }).click();
@@ -46,7 +46,7 @@ export async function redeem(browser: Browser, url: string, link: string) {
 }
 
 /** The panel of the own account that a second factor is taken in. */
-export const secondFactor = (page: Page) => page.getByRole("region", { name: "Second factor" });
+export const secondFactor = (page: Page) => page.getByRole("region", { name: "Two-factor authentication" });
 
 /** Begins to take a second factor: the password first, then its key, which is answered. */
 export async function beginEnrolment(page: Page) {
@@ -60,12 +60,12 @@ export async function beginEnrolment(page: Page) {
 /** Ends it with a code of the key; its recovery codes. */
 export async function confirmEnrolment(page: Page, key: string) {
   const factor = secondFactor(page);
-  await factor.getByLabel("Code").fill(totp(key));
+  await factor.getByLabel("Code", { exact: true }).fill(totp(key));
   await factor.getByRole("button", { name: "Confirm" }).click();
   const codes = factor.getByRole("list", { name: "Recovery codes" }).getByRole("listitem");
   await expect(codes).toHaveCount(10);
   const recovery = await codes.allInnerTexts();
-  await factor.getByRole("button", { name: "I have kept them" }).click();
+  await factor.getByRole("button", { name: "I have saved these codes" }).click();
   return recovery;
 }
 
@@ -75,10 +75,10 @@ export const enrol = async (page: Page) => confirmEnrolment(page, await beginEnr
 /** An admin sets the role of a user in a cluster apart, or with "" as it is in the console. `before` sees the filled dialog. */
 export async function setClusterRole(page: Page, user: string, cluster: string, role: string, before?: () => Promise<void>) {
   await open(page, "/settings/users");
-  await page.getByRole("row", { name: new RegExp(user) }).getByRole("button", { name: "Clusters…" }).click();
-  const dialog = page.getByRole("dialog", { name: `Clusters of ${user}` });
+  await page.getByRole("row", { name: new RegExp(user) }).getByRole("button", { name: "Cluster roles…" }).click();
+  const dialog = page.getByRole("dialog", { name: `Cluster roles for ${user}` });
   await dialog.getByLabel(cluster, { exact: true }).selectOption(role);
   await before?.();
   await dialog.getByRole("button", { name: "Save roles" }).click();
-  await expect(page.getByText("The roles were changed")).toBeVisible();
+  await expect(page.getByText("Roles changed")).toBeVisible();
 }

@@ -16,30 +16,30 @@ test("another SSH key takes the place of the old one, and a host that was off ge
   await shotsWideAndNarrow(page, "ssh-keys");
   await labAsync(["kill", off.number]);
   try {
-    await page.getByRole("link", { name: "Make a new key…" }).click();
+    await page.getByRole("link", { name: "Rotate key…" }).click();
     await expect(page.getByRole("heading", { level: 2, name: /^Rotate the console's SSH key/ })).toBeVisible({ timeout: 60_000 });
     await shotsWideAndNarrow(page, "rotate-ssh-key");
     await page.getByRole("button", { name: "Rotate", exact: true }).click();
     await reauthenticate(page, server.logins.admin.password);
-    await expectOutcome(page.getByText("Each step's output says how each host took it."), 120_000);
-    await expect(page.getByText(`${off.name} still has the console's key of before`, { exact: true })).toBeVisible();
+    await expectOutcome(page.getByText("Each step's output shows the result for each host."), 120_000);
+    await expect(page.getByText(`${off.name} still uses the console's previous SSH key`, { exact: true })).toBeVisible();
     for (const host of wipedHosts.slice(0, 2)) expect(known(host, old), host.name).toBe(0);
     await shotsWideAndNarrow(page, "rotate-ssh-key-done");
   } finally {
     await labAsync(["start", off.number]);
   }
-  await page.getByRole("link", { name: "To the SSH keys" }).click();
+  await page.getByRole("link", { name: "View SSH keys" }).click();
   const own = page.getByRole("region", { name: "SSH key", exact: true });
   await expect(own).toContainText("SHA256:");
   await expect(own).not.toContainText(fingerprint);
   await shotsWideAndNarrow(page, "ssh-keys-left");
 
-  const finish = page.getByRole("link", { name: "Finish the rotation…" });
+  const finish = page.getByRole("link", { name: "Finish rotation…" });
   await finish.click();
   await page.getByRole("button", { name: "Finish", exact: true }).click({ timeout: 60_000 });
-  await reauthenticateIfAsked(page, page.getByText("Each step's output says"), server.logins.admin.password);
-  await expectOutcome(page.getByText("Each step's output says how each host took it."), 120_000);
-  await page.getByRole("link", { name: "To the SSH keys" }).click();
+  await reauthenticateIfAsked(page, page.getByText("Each step's output shows"), server.logins.admin.password);
+  await expectOutcome(page.getByText("Each step's output shows the result for each host."), 120_000);
+  await page.getByRole("link", { name: "View SSH keys" }).click();
   await expect(page.getByRole("heading", { name: "Other SSH keys" })).toBeVisible();
   await expect(finish).toHaveCount(0);
   const { public_key } = await server.api.get("/ssh-key");

@@ -72,14 +72,14 @@ export async function expectSameDocument(page: Page) {
 
 /** Answers the dialog that asks for the password again. */
 export async function reauthenticate(page: Page, password: string) {
-  const dialog = page.getByRole("dialog", { name: "Your password again" });
+  const dialog = page.getByRole("dialog", { name: "Confirm your password" });
   await dialog.getByLabel("Password", { exact: true }).fill(password);
-  await dialog.getByRole("button", { name: "Go on" }).click();
+  await dialog.getByRole("button", { name: "Continue" }).click();
 }
 
 /** The same where the dialog comes only if the last proof is old: waits for it or for `next`. */
 export async function reauthenticateIfAsked(page: Page, next: Locator, password: string) {
-  const dialog = page.getByRole("dialog", { name: "Your password again" });
+  const dialog = page.getByRole("dialog", { name: "Confirm your password" });
   await expect(dialog.or(next).filter({ visible: true })).toBeVisible();
   if (await dialog.isVisible()) await reauthenticate(page, password);
 }
