@@ -77,11 +77,11 @@ async fn a_request_is_made_by_one_seen_by_others_and_started_by_a_second() {
     assert_eq!((status, &checked["same"]), (StatusCode::OK, &json!(true)));
 
     for (path, words) in [
-        ("/approvals", "Waits for a second person"),
+        ("/approvals", "Awaiting approval"),
         (of("").as_str(), "old keys"),
-        ("/operations", "Waiting for a second person"),
-        (format!("/clusters/{}", keys.cluster).as_str(), "1 request waits for a second person"),
-        (format!("/clusters/{}/operations", keys.cluster).as_str(), "Waiting for a second person"),
+        ("/operations", "Pending approval requests"),
+        (format!("/clusters/{}", keys.cluster).as_str(), "1 request is awaiting approval"),
+        (format!("/clusters/{}/operations", keys.cluster).as_str(), "Pending approval requests"),
     ] {
         let page = browser.page(path).await.text().await.expect("html");
         assert!(page.contains(words), "{path} does not say {words}");
@@ -165,7 +165,7 @@ async fn two_switch_the_rule_off_or_one_at_the_machine_itself() {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     until("the running console shows it", async || keys.get("", &[]).await["notes"]["two_persons"] == false).await;
     let (_, events) = outcome(keys.asked(Role::Viewer, Method::GET, "/events", &[])).await;
-    assert!(events.to_string().contains("at the console's own machine: quorum is lost at 3 a.m."), "{events}");
+    assert!(events.to_string().contains("from the command line on the console's machine: quorum is lost at 3 a.m."), "{events}");
     let row = keys.app.audit().await.into_iter().find(|row| row.starts_with("two_person_rule.override|ok|cli|orders|"));
     assert!(row.is_some_and(|row| row.ends_with("3 a.m.")), "it is in the trail");
 }

@@ -173,7 +173,7 @@ async fn a_tampered_row_a_gap_and_a_cut_end_are_found() {
     sqlx::raw_sql(sqlx::AssertSqlSafe(change("nobody"))).execute(&mut conn).await.expect("tampered");
     let verdict = reader.verdict("").await;
     assert_eq!((verdict.first, verdict.is_whole()), (Some(victim), false));
-    assert!(verdict.text.contains(&format!("Row {victim} ")), "{}", verdict.text);
+    assert!(verdict.text.contains(&format!("at entry {victim}:")), "{}", verdict.text);
     sqlx::raw_sql(sqlx::AssertSqlSafe(change("otto"))).execute(&mut conn).await.expect("put back");
     assert!(reader.verdict("").await.is_whole());
 
@@ -224,5 +224,5 @@ async fn the_page_is_whole_without_scripts() {
     assert!(html.contains("value=\"otto\"") && html.contains("/transfers/audit?format=csv&amp;actor=otto"), "{html}");
     assert!(html.contains("v1:1"), "the head is shown");
     let none = browser.page("/audit?text=nothing-has-this").await.text().await.expect("html");
-    assert!(none.contains("No row fits"), "{none}");
+    assert!(none.contains("No matching events"), "{none}");
 }

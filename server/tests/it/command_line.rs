@@ -83,7 +83,7 @@ impl Serve {
             }
         });
         let serve = Self { process, address, log };
-        line_with(&serve.log, "the console is there")?;
+        line_with(&serve.log, "console started")?;
         Some(serve)
     }
 
@@ -127,9 +127,9 @@ fn users_and_tokens_are_made_beside_a_running_console() {
     let token = String::from_utf8(token.stdout).expect("text");
     assert!(token.starts_with("quorate_") && token.trim_end().len() == 51 && token.ends_with('\n'), "{token}");
     let weak = run_with(dir.path(), &["user", "passwd", "--name", "anna", "--password-stdin"], "password1234\n");
-    assert!(!weak.status.success() && words(&weak).contains("guessers"), "{}", words(&weak));
+    assert!(!weak.status.success() && words(&weak).contains("too common"), "{}", words(&weak));
     let twice = run_with(dir.path(), &["user", "add", "--name", "ANNA", "--role", "viewer"], PASSWORD);
-    assert!(!twice.status.success() && words(&twice).contains("there already"), "{}", words(&twice));
+    assert!(!twice.status.success() && words(&twice).contains("already exists"), "{}", words(&twice));
     serve.signal("-TERM");
     assert!(serve.ends_within(Duration::from_secs(5)));
 }
@@ -310,14 +310,14 @@ async fn verify_names_a_row_that_was_changed_behind_the_consoles_back() {
     sqlx::raw_sql(tamper).execute(&mut conn).await.expect("tampered");
     let altered = verify(&head);
     assert_eq!(altered.status.code(), Some(1));
-    assert!(said(&altered).contains("Row 2 does not fit"), "{}", said(&altered));
+    assert!(said(&altered).contains("Hash mismatch at entry 2:"), "{}", said(&altered));
     let cut = "UPDATE audit SET object = 'otto' WHERE seq = 2; DROP TRIGGER audit_is_append_only_delete; \
                DELETE FROM audit WHERE seq = 3; UPDATE sqlite_sequence SET seq = 2 WHERE name = 'audit'";
     sqlx::raw_sql(cut).execute(&mut conn).await.expect("cut off");
     assert!(run(dir.path(), &["audit", "verify"]).status.success(), "without an anchor nobody can tell");
     let cut = verify(&head);
     assert_eq!(cut.status.code(), Some(1));
-    assert!(said(&cut).contains("Row 3 is missing"), "{}", said(&cut));
+    assert!(said(&cut).contains("Entry 3 is missing"), "{}", said(&cut));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -375,9 +375,9 @@ fn tokens_are_made_with_an_end_listed_and_revoked() {
     let listed = || String::from_utf8(token(&["list"]).stdout).expect("text");
 
     let made = create(&["--role", "operator", "--user", "bot", "--expires", "30d"]);
-    assert!(made.status.success() && words(&made).contains("ends on"), "{}", words(&made));
+    assert!(made.status.success() && words(&made).contains("expires on"), "{}", words(&made));
     let made = create(&["--role", "admin", "--expires", "never", "--destructive"]);
-    assert!(made.status.success() && words(&made).contains("no end"), "{}", words(&made));
+    assert!(made.status.success() && words(&made).contains("never expires"), "{}", words(&made));
     let list = listed();
     let rows: Vec<Vec<&str>> = list.lines().map(|line| line.split('\t').collect()).collect();
     let [bot, anna] = &rows[..] else { panic!("{list}") };
@@ -390,9 +390,9 @@ fn tokens_are_made_with_an_end_listed_and_revoked() {
     );
 
     for (args, why) in [
-        (&["--role", "admin", "--user", "bot"][..], "at most"),
+        (&["--role", "admin", "--user", "bot"][..], "cannot exceed"),
         (&["--role", "viewer", "--expires", "yesterday"][..], "90d"),
-        (&["--role", "viewer", "--expires", "2020-01-01"][..], "later day"),
+        (&["--role", "viewer", "--expires", "2020-01-01"][..], "later date"),
         (&["--role", "viewer", "--cluster", "nowhere"][..], "nowhere"),
     ] {
         let refused = create(args);

@@ -101,7 +101,7 @@ async fn whoever_works_on_a_cluster_keeps_others_off_until_it_is_over() {
     let (status, problem) = keys.operate().await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
     let title = problem["title"].as_str().unwrap_or_default();
-    assert!(title.contains("orders under maintenance until") && title.ends_with(": new disks"), "{title}");
+    assert!(title.contains("maintenance window on orders until") && title.ends_with(": new disks"), "{title}");
     let (status, problem) = keys.maintain(Role::Admin, hour.clone()).await;
     assert_eq!(status, StatusCode::CONFLICT, "one at a time: {problem}");
     let taken = outcome(keys.asked(Role::Admin, Method::POST, "/snapshots", &[]).json(&json!({}))).await;

@@ -55,7 +55,7 @@ async fn a_way_to_a_host_is_no_circle_not_long_and_stays_while_it_is_used() {
         assert_eq!((status, &rows[0]["jump"]), (StatusCode::CREATED, &jump), "{rows}");
         ids.push(rows[0]["id"].clone());
     }
-    for (jump, words) in [(ids[4].clone(), "more than 3 hosts"), (json!("h-none"), "")] {
+    for (jump, words) in [(ids[4].clone(), "more than 3 jump hosts"), (json!("h-none"), "")] {
         let (status, problem) = ask(Method::POST, "/hosts", json!({ "hosts": [line(5, jump)] })).await;
         assert!(status.is_client_error(), "{problem}");
         assert!(words.is_empty() || problem["fields"][0]["field"] == "hosts.0.jump", "{problem}");
@@ -67,7 +67,7 @@ async fn a_way_to_a_host_is_no_circle_not_long_and_stays_while_it_is_used() {
         body["elevation"] = json!("root");
         body
     };
-    for (n, jump, words) in [(1, 1, "the way to itself"), (1, 3, "h3 is itself reached through h1")] {
+    for (n, jump, words) in [(1, 1, "its own jump host"), (1, 3, "h3 is itself reached through h1")] {
         let (status, problem) = ask(Method::PUT, &path(n), edit(n, &ids[jump])).await;
         assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
         assert_eq!(problem["fields"][0]["field"], "jump", "{problem}");
@@ -133,7 +133,7 @@ async fn an_imported_key_is_sealed_chosen_and_kept_while_hosts_are_entered_with_
     let path = format!("/ssh-keys/{}", key["id"].as_str().expect("id"));
     let (status, problem) = ask(Method::DELETE, &path, Value::Null).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
-    assert!(problem["title"].as_str().is_some_and(|title| title.contains("one is entered with")), "{problem}");
+    assert!(problem["title"].as_str().is_some_and(|title| title.contains("one is using this SSH key")), "{problem}");
     let host = format!("/hosts/{}", rows[0]["id"].as_str().expect("id"));
     let edit = |key: Value| json!({"name": "one", "target": "root@127.0.0.1:9", "elevation": "root", "key": key});
     let (status, problem) = ask(Method::PUT, &host, edit(json!("sk-none"))).await;
@@ -162,9 +162,9 @@ async fn lines_that_cannot_be_read_or_name_nobody_are_refused_at_their_field() {
     let ask = async |method: Method, path: &str, body: Value| app.api(&token, method, path, body).await;
     let hosts = json!([{"target": "root@127.0.0.1:9", "name": "one"}]);
     for (lines, host_cas, words) in [
-        (format!("[127.0.0.1]:9 {ED}\nnonsense\n\n[127.0.0.1]:9 ssh-ed25519 AAAA"), false, "Line 2: it is not"),
-        (format!("127.0.0.1 {ED}"), false, "None of these lines names one of the hosts"),
-        (format!("@cert-authority * {ED}"), false, "or have their authorities trusted"),
+        (format!("[127.0.0.1]:9 {ED}\nnonsense\n\n[127.0.0.1]:9 ssh-ed25519 AAAA"), false, "Line 2: expected the known_hosts format"),
+        (format!("127.0.0.1 {ED}"), false, "None of these lines matches a host"),
+        (format!("@cert-authority * {ED}"), false, "or trust their certificate authorities"),
         (format!("@cert-authority |1|a|b {ED}"), true, "Line 1: "),
     ] {
         let body = json!({"hosts": hosts, "known_hosts": lines, "host_cas": host_cas});

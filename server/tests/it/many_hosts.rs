@@ -148,10 +148,10 @@ async fn what_happened_to_a_host_is_told_with_who_did_it() {
     assert_eq!(
         texts,
         [
-            "A sudo password is kept for it",
-            "Name h1 → db1; root@127.0.0.1:9 → ops@127.0.0.1:9 through h2; root by sudo without a password",
+            "Sudo password stored",
+            "Name h1 → db1; root@127.0.0.1:9 → ops@127.0.0.1:9 through h2; uses sudo without a password",
             "Labels: env=prod",
-            "It was added as root@127.0.0.1:9",
+            "Added as root@127.0.0.1:9",
         ]
     );
     assert!(mine.iter().all(|event| event["actor"] == "token:admin (admin)"), "{mine:?}");

@@ -296,7 +296,7 @@ async fn a_right_password_without_its_code_shows_in_the_trail() {
     let (_key, _, _first) = enrol(&app, "operator").await;
     halfway(&app, "operator", "code").await;
     let audit = app.audit().await;
-    let row = "session.password|ok|operator|operator|right; the second factor is asked for";
+    let row = "session.password|ok|operator|operator|password correct; two-factor authentication required";
     assert_eq!(audit.iter().filter(|told| told.starts_with(row)).count(), 1, "{audit:?}");
 }
 

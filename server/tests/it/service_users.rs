@@ -57,7 +57,7 @@ async fn a_service_user_works_by_its_tokens_and_by_nothing_else() {
     }
     let reset = api.ask(Method::POST, &format!("/users/{bot}/reset-password"), Value::Null).await;
     assert_eq!(reset.0, StatusCode::CONFLICT);
-    assert!(reset.1["title"].as_str().expect("title").contains("is a service user"), "{}", reset.1);
+    assert!(reset.1["title"].as_str().expect("title").contains("is a service account"), "{}", reset.1);
     let other = secrecy::SecretString::from("river glass mint oak");
     assert!(app.console.auth.set_password("bot", other).await.is_err(), "nor by the command line");
 

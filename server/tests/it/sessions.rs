@@ -75,7 +75,7 @@ async fn the_page_of_users_shows_an_admin_who_is_logged_in() {
     let app = App::with_users().await;
     let (admin, operator) = (app.logged_in("admin").await, app.logged_in("operator").await);
     let html = admin.page("/settings/users").await.text().await.expect("html");
-    assert!(html.contains("Who is logged in") && html.contains("All sessions"));
+    assert!(html.contains("Active sessions") && html.contains("All sessions"));
     let page: Value = admin.rpc("users", json!({})).await.json().await.expect("json");
     let of = |name: &str| {
         let all = page["sessions"].as_array().expect("sessions").iter();

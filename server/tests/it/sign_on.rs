@@ -134,7 +134,7 @@ async fn whoever_the_provider_vouches_for_becomes_a_user_with_the_role_of_the_gr
     for row in [
         format!("user.add|ok|anna|anna|as operator, by single sign-on with {}", provider.issuer),
         "session.login|ok|anna|anna|by single sign-on".to_owned(),
-        "user.set_role|ok|anna|anna|operator to viewer, by groups of the provider".to_owned(),
+        "user.set_role|ok|anna|anna|operator to viewer, based on the provider's groups".to_owned(),
     ] {
         assert!(audit.contains(&row), "{row} in {audit:#?}");
     }
@@ -152,21 +152,21 @@ async fn who_may_not_come_in_hears_why_and_it_is_a_row() {
     // Another user has that name, and is an admin: nobody becomes that user by it.
     let browser = app.browser();
     assert_eq!(sign_on(&browser, "admin").await, REFUSED);
-    assert!(refusal(&browser).await.contains("another user admin"), "{}", refusal(&browser).await);
+    assert!(refusal(&browser).await.contains("user named admin already exists"), "{}", refusal(&browser).await);
     assert!(browser.who().await.is_none() && !app.user("admin").await.provider);
     let page = browser.page(REFUSED).await.text().await.expect("html");
-    assert!(page.contains("another user admin"), "the page says it without wasm");
+    assert!(page.contains("user named admin already exists"), "the page says it without wasm");
 
     assert_eq!(sign_on(&browser, "nora").await, REFUSED);
-    assert!(refusal(&browser).await.contains("no claim groups"), "{}", refusal(&browser).await);
+    assert!(refusal(&browser).await.contains("did not return the groups claim groups"), "{}", refusal(&browser).await);
 
     // The group is gone: no way in, and what was open ends.
     assert_eq!(first.who().await.as_deref(), Some("anna"));
-    for (now, why) in [(json!(["other", "Ops"]), "names 2 of yours"), (json!([]), "in no group")] {
+    for (now, why) in [(json!(["other", "Ops"]), "returned by the provider: 2."), (json!([]), "empty list of groups")] {
         provider.set(groups(now)).await;
         assert_eq!(sign_on(&browser, "anna").await, REFUSED);
         let said = refusal(&browser).await;
-        assert!(said.contains("in no group that may use this console") && said.contains(why), "{said}");
+        assert!(said.contains("None of your groups has access to this console") && said.contains(why), "{said}");
     }
     assert!(first.who().await.is_none(), "and sessions end");
 
@@ -189,13 +189,13 @@ async fn who_may_not_come_in_hears_why_and_it_is_a_row() {
     assert!(back.contains("error=access_denied"), "{back}");
     assert_eq!(location(&browser.come_back(&back).await), REFUSED);
     let said = refusal(&browser).await;
-    assert!(said.contains("did not let you in") && !said.contains("not you"), "{said}");
+    assert!(said.contains("denied access") && !said.contains("not you"), "{said}");
     let audit = app.audit().await;
     for row in [
-        "session.login|failed|nobody|nobody|by single sign-on: There is another user admin here, who does not log in as you did",
-        "session.login|failed|anna|anna|by single sign-on: You are in no group that may use this console",
+        "session.login|failed|nobody|nobody|by single sign-on: A user named admin already exists and is not linked to your identity",
+        "session.login|failed|anna|anna|by single sign-on: None of your groups has access to this console",
         "session.login|failed|anna|anna|by single sign-on: Your account is disabled in this console",
-        "session.login|failed|nobody|nobody|by single sign-on: The provider did not let you in, or you went back",
+        "session.login|failed|nobody|nobody|by single sign-on: The provider denied access, or the login was cancelled",
     ] {
         assert!(audit.iter().any(|have| have == row), "{row} in {audit:#?}");
     }
@@ -213,7 +213,7 @@ async fn an_answer_is_good_once_in_its_own_browser_and_for_ten_minutes() {
     let refused = async |other: &Browser<'_>, back: &str| {
         assert_eq!(location(&other.come_back(back).await), "/login?refused=1&next=");
         let said = refusal(other).await;
-        assert!(said.contains("not begun here"), "{said}");
+        assert!(said.contains("not started in this browser"), "{said}");
         assert!(other.who().await.is_none());
     };
     refused(&app.browser(), &back).await;
@@ -229,7 +229,7 @@ async fn an_answer_is_good_once_in_its_own_browser_and_for_ten_minutes() {
         "/login?refused=1&next=/",
         "it knows where it was to go on to"
     );
-    assert!(refusal(&browser).await.contains("took too long") && browser.who().await.is_none());
+    assert!(refusal(&browser).await.contains("has expired") && browser.who().await.is_none());
 
     // Settings of another client in between.
     let back = began(&browser).await;
@@ -237,7 +237,7 @@ async fn an_answer_is_good_once_in_its_own_browser_and_for_ten_minutes() {
     assert_eq!(location(&browser.come_back(&back).await), "/login?refused=1&next=/");
     keep(&app, OidcSettings { enabled: false, ..settings(&provider.issuer) }, CLIENT_SECRET).await;
     assert_eq!(location(&browser.page("/login/oidc").await), "/login?refused=1&next=/");
-    assert!(refusal(&browser).await.contains("no single sign-on"), "{}", refusal(&browser).await);
+    assert!(refusal(&browser).await.contains("Single sign-on is not enabled"), "{}", refusal(&browser).await);
     let page = app.browser().page("/login").await.text().await.expect("html");
     assert!(!page.contains("house account"), "and no button");
 }
@@ -254,7 +254,7 @@ async fn a_provider_that_is_down_or_does_not_know_the_secret_is_named_as_that() 
     let good = settings(&provider.issuer);
     let (status, found) = try_it(&good, None).await;
     assert_eq!((status, &found["notes"]), (StatusCode::OK, &json!([])), "{found}");
-    assert!(found["fine"].to_string().contains("knows the client ID and the secret"), "{found}");
+    assert!(found["fine"].to_string().contains("Client ID and secret accepted"), "{found}");
     let (status, found) =
         try_it(&OidcSettings { scopes: vec!["profile".into(), "teams".into()], ..good.clone() }, None).await;
     assert_eq!((status, found["notes"].to_string().contains("scope teams")), (StatusCode::OK, true), "{found}");
@@ -275,13 +275,13 @@ async fn a_provider_that_is_down_or_does_not_know_the_secret_is_named_as_that() 
     keep(&app, good.clone(), "another secret").await;
     let browser = app.browser();
     assert_eq!(sign_on(&browser, "anna").await, REFUSED);
-    assert!(refusal(&browser).await.contains("client secret is not right"), "{}", refusal(&browser).await);
+    assert!(refusal(&browser).await.contains("rejected the client ID or client secret"), "{}", refusal(&browser).await);
     keep(&app, good.clone(), CLIENT_SECRET).await;
     let sent = location(&browser.page("/login/oidc?next=/hosts").await);
     let back = Person::default().log_in(&sent, "anna").await;
     provider.stop().await;
     assert_eq!(location(&browser.come_back(&back).await), REFUSED);
-    assert!(refusal(&browser).await.contains("cannot be reached"), "{}", refusal(&browser).await);
+    assert!(refusal(&browser).await.contains("Cannot reach the provider"), "{}", refusal(&browser).await);
     assert_eq!(location(&browser.page("/login/oidc?next=/hosts").await), REFUSED);
     wrong(try_it(&good, None).await, "issuer");
     assert_eq!(browser.log_in("admin", PASSWORD).await.status(), StatusCode::OK, "a password still opens");
@@ -308,7 +308,7 @@ async fn the_last_admin_with_a_password_stays_one_whatever_the_groups_say() {
     assert_eq!(app.user("anna").await.role, Role::Admin);
     app.console.auth.set_disabled(&permit, &admin, false).await.expect("enabled");
     let audit = app.audit().await;
-    assert!(audit.iter().any(|row| row.starts_with("user.set_role|failed|anna|anna|stays admin: ")), "{audit:#?}");
+    assert!(audit.iter().any(|row| row.starts_with("user.set_role|failed|anna|anna|remains admin: ")), "{audit:#?}");
     assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts");
     assert_eq!(app.user("anna").await.role, Role::Viewer);
 }
@@ -396,7 +396,7 @@ async fn settings_are_changed_after_a_password_and_their_secret_never_comes_out(
     let row = |words: &str| {
         audit.iter().any(|row| row.starts_with("settings.single_sign_on|ok|admin|") && row.contains(words))
     };
-    assert!(row("client id quorate, client secret") && row("|off"), "{audit:#?}");
+    assert!(row("client ID quorate, client secret") && row("|off"), "{audit:#?}");
     for role in ["operator", "viewer"] {
         let browser = app.logged_in(role).await;
         assert_eq!(browser.rpc("single_sign_on", json!({})).await.status(), StatusCode::FORBIDDEN, "{role}");

@@ -40,10 +40,10 @@ async fn a_fresh_login_at_the_provider_stands_for_the_password() {
     assert!(sent.contains("prompt=login") && sent.contains("max_age=0"), "{sent}");
     let other = Person::default().log_in(&sent, "otto").await;
     assert_eq!(location(&browser.come_back(&other).await), "/login/again?refused=1");
-    assert!(refusal(&browser).await.contains("Somebody else"), "{}", refusal(&browser).await);
+    assert!(refusal(&browser).await.contains("A different user"), "{}", refusal(&browser).await);
     assert_eq!(dangerous(&browser).await, StatusCode::FORBIDDEN);
     let page = browser.page("/login/again?refused=1").await.text().await.expect("html");
-    assert!(page.contains("Somebody else logged in at the provider"), "the page says it");
+    assert!(page.contains("A different user logged in at the provider"), "the page says it");
 
     // A request of another tab, which notes that the session is used, takes nothing away.
     let sent = again(&browser).await;
@@ -60,7 +60,7 @@ async fn a_fresh_login_at_the_provider_stands_for_the_password() {
     let audit = app.audit().await;
     for row in [
         "session.reauthenticate|ok|anna|anna|by single sign-on",
-        "session.reauthenticate|failed|anna|anna|by single sign-on: Somebody else logged in at the provider",
+        "session.reauthenticate|failed|anna|anna|by single sign-on: A different user logged in at the provider",
     ] {
         assert!(audit.iter().any(|have| have == row), "{row} in {audit:#?}");
     }
@@ -112,7 +112,7 @@ async fn a_provider_that_does_not_know_the_account_is_not_asked() {
     provider.set(json!({"anna": {"groups": ["ops"]}})).await;
     let browser = app.logged_in("admin").await;
     assert_eq!(again(&browser).await, "/login/again?refused=1");
-    assert!(refusal(&browser).await.contains("does not know this account"), "{}", refusal(&browser).await);
+    assert!(refusal(&browser).await.contains("not linked to the provider"), "{}", refusal(&browser).await);
     let anna = app.browser();
     assert_eq!(sign_on(&anna, "anna").await, "/hosts");
     let mut moved = settings(&provider.issuer);

@@ -236,8 +236,8 @@ async fn a_token_counts_only_if_all_of_it_is_right() {
         ("(azp)", |claims| claims["azp"] = json!("another")),
         ("(sub)", |claims| claims["sub"] = json!("")),
         ("(sub)", |claims| claims["sub"] = json!("s".repeat(256))),
-        ("cannot be read", |claims| _ = claims.as_object_mut().expect("object").remove("sub")),
-        ("cannot be read", |claims| *claims = json!([])),
+        ("cannot parse", |claims| _ = claims.as_object_mut().expect("object").remove("sub")),
+        ("cannot parse", |claims| *claims = json!([])),
         ("not valid yet", |claims| claims["nbf"] = json!(claims["iat"].as_i64().expect("seconds") + 120)),
     ];
     for (words, change) in cases {
@@ -271,7 +271,7 @@ async fn clocks_may_differ_by_a_minute_and_no_more() {
             .await;
         match ended {
             Ok(()) => assert!(good, "{issued} {ends}"),
-            Err(why) => assert!(!good && why.contains("compare the clocks"), "{issued} {ends}: {why}"),
+            Err(why) => assert!(!good && why.contains("check the clocks"), "{issued} {ends}: {why}"),
         }
     }
 }
@@ -285,7 +285,7 @@ async fn an_answer_that_is_not_the_providers_own_is_refused() {
         |back, issuer| back.replace(&format!("&iss={issuer}"), ""),
         |back, _| back.replace("code=c&", ""),
     ];
-    for (mix, words) in mixes.into_iter().zip(["(iss)", "(iss)", "not begun here"]) {
+    for (mix, words) in mixes.into_iter().zip(["(iss)", "(iss)", "not started in this browser"]) {
         let browser = scene.app.browser();
         let (back, claims) = scene.begin(&browser).await;
         scene.liar.set(|lies| lies.claims = claims);
@@ -297,8 +297,8 @@ async fn an_answer_that_is_not_the_providers_own_is_refused() {
     }
     for (error, words) in [
         ("login_required", "login_required"),
-        ("temporarily_unavailable", "just now"),
-        ("%3Cb%3Ebad%3C/b%3E", "an error of its own"),
+        ("temporarily_unavailable", "temporarily unavailable"),
+        ("%3Cb%3Ebad%3C/b%3E", "unrecognized error code"),
     ] {
         let browser = scene.app.browser();
         let (back, _) = scene.begin(&browser).await;
@@ -314,13 +314,13 @@ async fn a_provider_that_talks_nonsense_is_told_apart_from_one_that_is_down() {
     let scene = Scene::new().await;
     let token = scene.app.token(Role::Admin, true).await;
     for (configuration, words) in [
-        (Configuration::OtherIssuer, "names itself otherwise"),
-        (Configuration::Page, "no JSON"),
-        (Configuration::Half, "cannot be read"),
-        (Configuration::Error, "answers 500"),
-        (Configuration::Elsewhere, "sends elsewhere"),
-        (Configuration::Endless, "no end"),
-        (Configuration::NoKeys, "answers 404"),
+        (Configuration::OtherIssuer, "issuer mismatch"),
+        (Configuration::Page, "not JSON"),
+        (Configuration::Half, "cannot parse"),
+        (Configuration::Error, "returned HTTP 500"),
+        (Configuration::Elsewhere, "was redirected"),
+        (Configuration::Endless, "too large"),
+        (Configuration::NoKeys, "returned HTTP 404"),
     ] {
         scene.liar.set(|lies| lies.configuration = configuration);
         let browser = scene.app.browser();
@@ -336,16 +336,16 @@ async fn a_provider_that_talks_nonsense_is_told_apart_from_one_that_is_down() {
     scene.liar.set(|lies| lies.configuration = Configuration::SharedSecretsOnly);
     let body = json!({"settings": settings(&scene.liar.issuer()), "client_secret": null});
     let (_, problem) = scene.app.api(&token, Method::POST, "/single-sign-on/try", body).await;
-    assert!(problem.to_string().contains("in no way that this console takes"), "{problem}");
+    assert!(problem.to_string().contains("none of the ID token signing algorithms is supported"), "{problem}");
 
     scene.liar.set(|lies| lies.configuration = Configuration::Honest);
     for (status, answer, words) in [
-        (Status::BAD_REQUEST, json!({"error": "invalid_grant"}), "does not know this login"),
-        (Status::UNAUTHORIZED, json!({"error": "invalid_client"}), "client secret is not right"),
+        (Status::BAD_REQUEST, json!({"error": "invalid_grant"}), "authorization code is invalid"),
+        (Status::UNAUTHORIZED, json!({"error": "invalid_client"}), "rejected the client ID or client secret"),
         (Status::BAD_REQUEST, json!({"error": "made_up"}), "made_up"),
-        (Status::OK, json!({"hello": "world"}), "cannot be read"),
+        (Status::OK, json!({"hello": "world"}), "cannot parse"),
         (Status::OK, json!({"access_token": "a", "token_type": "Bearer"}), "no ID token"),
-        (Status::OK, json!({"access_token": "a", "token_type": "Bearer", "id_token": "x.y.z"}), "cannot be read"),
+        (Status::OK, json!({"access_token": "a", "token_type": "Bearer", "id_token": "x.y.z"}), "cannot parse"),
     ] {
         scene.liar.set(|lies| lies.token_answer = Some((status, answer)));
         let why = scene.log_in(|_| {}).await.expect_err(words);
@@ -363,7 +363,7 @@ async fn groups_of_the_user_info_are_those_of_the_same_person() {
     };
     scene.liar.set(|lies| lies.user_info = json!({"sub": "s-2", "groups": ["dba"], "preferred_username": "anna"}));
     let why = scene.log_in(bare).await.expect_err("another person's");
-    assert!(why.contains("about somebody else"), "{why}");
+    assert!(why.contains("belongs to a different subject"), "{why}");
     scene.liar.set(|lies| lies.user_info = json!({"sub": "s-1", "groups": ["ops"], "email": "anna@example.net"}));
     assert_eq!(scene.log_in(bare).await, Ok(()));
     assert!(scene.app.user_id("anna@example.net").await.as_str().starts_with("u-"));
@@ -379,7 +379,7 @@ async fn groups_of_the_user_info_are_those_of_the_same_person() {
         claims["sub"] = json!("/");
     });
     let why = nameless.await.expect_err("no name");
-    assert!(why.contains("no name that a user can have"), "{why}");
+    assert!(why.contains("did not return a valid user name"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -390,7 +390,7 @@ async fn an_old_login_at_the_provider_proves_nothing_anew() {
     scene.liar.set(|lies| lies.claims = claims);
     assert_eq!(location(&browser.come_back(&back).await), "/");
     scene.app.clock.advance(10 * 60 * 1000);
-    for (ago, words) in [(Some(600), "an old one"), (Some(62), "an old one"), (None, "auth_time"), (Some(0), "")] {
+    for (ago, words) in [(Some(600), "too old"), (Some(62), "too old"), (None, "missing (auth_time)"), (Some(0), "")] {
         let request = browser.get("/login/oidc/again").header("sec-fetch-site", "same-origin");
         let sent: reqwest::Url = location(&request.send().await.expect("an answer")).parse().expect("a url");
         let part = |name: &str| sent.query_pairs().find(|(key, _)| key == name).expect("there").1.into_owned();
@@ -421,7 +421,7 @@ async fn answers_to_nothing_do_not_fill_the_trail() {
         assert!(to.starts_with("/login?refused=1"), "{to}");
     }
     let audit = scene.app.audit().await;
-    assert_eq!(audit.iter().filter(|row| row.contains("not begun here")).count(), 100);
+    assert_eq!(audit.iter().filter(|row| row.contains("not started in this browser")).count(), 100);
     assert_eq!(scene.log_in(|_| {}).await, Ok(()), "and whoever comes from there comes in");
 }
 
@@ -475,7 +475,7 @@ async fn users_of_a_provider_without_auth_time_enroll_a_second_factor_and_reauth
     let back =
         format!("{}?code=c&state={}&iss={}", app.url("/login/oidc/callback"), part("state"), scene.liar.issuer());
     assert_eq!(location(&browser.come_back(&back).await), "/login/again?refused=1");
-    assert!(refusal(&browser).await.contains("Set up a second factor"));
+    assert!(refusal(&browser).await.contains("Set up two-factor authentication"));
 
     let enrollment: Value = enroll().await.json().await.expect("json");
     let key = enrollment["key"].as_str().expect("a key");

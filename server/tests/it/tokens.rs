@@ -169,7 +169,7 @@ async fn a_token_ends_at_its_end_and_its_use_after_that_is_one_row_of_the_trail(
     app.clock.advance(30 * DAY - 1);
     assert_eq!(told(&app, token).await.0, StatusCode::OK);
     app.clock.advance(1);
-    let expired = format!("The token ci expired on {}; make another one", end.to_utc_text());
+    let expired = format!("The token ci expired on {}; create a new token", end.to_utc_text());
     for _ in 0..3 {
         assert_eq!(told(&app, token).await, (StatusCode::UNAUTHORIZED, expired.clone()));
     }
@@ -181,7 +181,7 @@ async fn a_token_ends_at_its_end_and_its_use_after_that_is_one_row_of_the_trail(
     let listed = listed.expect("listed");
     assert_eq!((listed.owner.as_str(), listed.last_source.as_str()), ("viewer", "127.0.0.1"));
     app.console.auth.revoke_token(&permit, &summary.id).await.expect("revoked");
-    let revoked = (StatusCode::UNAUTHORIZED, "The token ci was revoked; make another one".to_owned());
+    let revoked = (StatusCode::UNAUTHORIZED, "The token ci was revoked; create a new token".to_owned());
     assert_eq!(told(&app, token).await, revoked);
     assert_eq!(told(&app, token).await, revoked);
     assert_eq!(uses_refused(&app).await.len(), 2, "another reason is another row");
@@ -264,7 +264,7 @@ async fn a_token_for_one_cluster_reaches_no_other_one_and_changes_nothing_of_the
         for id in [other.as_str(), "c-none"] {
             let (status, answer) = get(&format!("/clusters/{id}{path}")).await;
             assert_eq!(status, StatusCode::FORBIDDEN, "{id}{path}");
-            assert_eq!(answer["title"], "The token one is for some clusters only, and this is not one of them");
+            assert_eq!(answer["title"], "The token one is limited to specific clusters, and this cluster is not one of them");
         }
     }
     let body = json!({"key": "/b", "seen": "0", "value": "x"});
@@ -284,7 +284,7 @@ async fn a_token_for_one_cluster_reaches_no_other_one_and_changes_nothing_of_the
     ] {
         let (status, answer) = ask(method, path, body).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "{path}: {answer}");
-        assert!(answer["title"].as_str().expect("title").contains("for some clusters only"), "{path}: {answer}");
+        assert!(answer["title"].as_str().expect("title").contains("limited to specific clusters"), "{path}: {answer}");
     }
     let audit = app.audit().await;
     // By its id: whoever does not see a cluster is told no name of it, in the trail neither.
@@ -340,7 +340,7 @@ async fn a_stream_ends_with_the_token_that_it_was_opened_with() {
     };
     let (summary, mut stream) = open("revoked").await;
     app.console.auth.revoke_token(&permit, &summary.id).await.expect("revoked");
-    assert!(reads(&mut stream, "The token revoked was revoked; make another one").await);
+    assert!(reads(&mut stream, "The token revoked was revoked; create a new token").await);
     let (_, mut stream) = open("over").await;
     app.clock.advance(DAY);
     // What happens after the end is not told any more, however soon it happens.

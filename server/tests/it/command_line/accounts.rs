@@ -43,7 +43,7 @@ async fn a_shell_on_the_consoles_machine_is_the_way_back_in() {
     assert!(ok(&["list"]).contains("anna\tadmin\t-\t-\tdisabled"));
     ok(&["enable", "anna"]);
     assert!(ok(&["list"]).contains("anna\tadmin\t-\t-\tactive"));
-    refused(&["reset-totp", "anna"], "no second factor");
+    refused(&["reset-totp", "anna"], "has not set up two-factor authentication");
     refused(&["reset-totp", "eve"], "eve");
     confirm_factor(dir.path(), "anna").await;
     assert!(ok(&["list"]).contains("anna\tadmin\t-\ttotp\tactive"));
@@ -57,7 +57,7 @@ async fn a_shell_on_the_consoles_machine_is_the_way_back_in() {
     assert_eq!(ok(&["sessions"]), "");
     ok(&["add-service", "bot", "operator"]);
     assert!(ok(&["list"]).contains("bot\toperator\t-\t-\tactive\tservice"));
-    refused(&["passwd", "--name", "bot", "--password-stdin"], "service user");
+    refused(&["passwd", "--name", "bot", "--password-stdin"], "service account");
     let again =
         run_with(dir.path(), &["user", "set-password", "--name", "anna", "--password-stdin"], "river glass mint oak");
     assert!(again.status.success(), "{}", words(&again));

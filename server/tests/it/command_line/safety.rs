@@ -166,7 +166,7 @@ async fn a_console_whose_machine_is_gone_comes_back_in_one_command() {
     assert_eq!(api.ask(Method::GET, "/ssh-key", None).await, key_of_old, "what was sealed opens");
     let row = &api.ask(Method::GET, "/operations", None).await[0];
     assert_eq!((row["id"].as_str(), row["state"].as_str()), (Some(operation.as_str()), Some("stuck")));
-    assert!(row["reason"].as_str().expect("a reason").contains("restored from a copy"), "{row}");
+    assert!(row["reason"].as_str().expect("a reason").contains("restored from a console backup"), "{row}");
     let stood = api.ask(Method::GET, "/console/backups", None).await;
     assert!(stood["restored"]["backup_of"].is_i64() && stood["schedule"]["next_at"].is_i64(), "{stood}");
     let fields = format!("name=anna&password={}", PASSWORD.replace(' ', "+"));
@@ -198,9 +198,9 @@ fn what_is_no_whole_copy_or_has_another_key_is_refused_and_nothing_is_written() 
     let mut flipped = good.clone();
     flipped[good.len() * 2 / 3] ^= 0x10;
     refused(&bad_is(&flipped), "SHA-256");
-    refused(&bad_is(&good[..good.len() / 2]), "cut off");
-    refused(&bad_is(&good[..good.len() - 1]), "cut off");
-    refused(&bad_is(b"<html>not found</html>"), "no database");
+    refused(&bad_is(&good[..good.len() / 2]), "truncated");
+    refused(&bad_is(&good[..good.len() - 1]), "truncated");
+    refused(&bad_is(b"<html>not found</html>"), "not a database");
     refused(&kept.away.path().join("nowhere").display().to_string(), "nowhere");
 
     let new = dir();
@@ -256,7 +256,7 @@ fn a_copy_goes_through_a_pipe_and_comes_back_from_one() {
     assert!(there.status.success(), "the user is there: {}", words(&there));
 
     let twice = run(old.path(), &["backup", "--to", &kept.copy()]);
-    assert!(!twice.status.success() && words(&twice).contains("there already"), "{}", words(&twice));
+    assert!(!twice.status.success() && words(&twice).contains("already exists"), "{}", words(&twice));
     let nowhere = old.path().join("never-made");
     let typo = run(&nowhere, &["backup", "--to", "-"]);
     assert!(!typo.status.success() && typo.stdout.is_empty() && !nowhere.exists(), "{}", words(&typo));

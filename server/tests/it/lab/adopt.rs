@@ -73,11 +73,11 @@ async fn a_cluster_with_certificates_login_and_three_layouts_is_adopted_and_chan
     wrong["key"] = json!(foreign.pki.client("other").key);
     assert_eq!(foreign.refused("/credentials", wrong).await.0, "key");
     let (field, why) = foreign.refused("/plans", adopt(None)).await;
-    assert!(field == "endpoint" && why.contains("no CA certificate"), "{why}");
+    assert!(field == "endpoint" && why.contains("requires a CA certificate"), "{why}");
     let mut stranger = foreign.credentials();
     stranger["ca"] = json!(Pki::new("a stranger").ca_pem());
     let (_, why) = foreign.refused("/plans", adopt(Some(keep(stranger).await))).await;
-    assert!(why.contains("not signed by the CA"), "{why}");
+    assert!(why.contains("not signed by the configured CA"), "{why}");
     let mut no_login = foreign.credentials();
     (no_login["user"], no_login["password"]) = (Value::Null, Value::Null);
     let watched = app.post("/plans", adopt(Some(keep(no_login).await))).await;
@@ -88,7 +88,7 @@ async fn a_cluster_with_certificates_login_and_three_layouts_is_adopted_and_chan
     let layout = |host: usize| text(&verdict(&plan, "layout", &hosts[host].name)["answer"]);
     assert_eq!(layout(0), "etcd.service with /etc/etcd/etcd.conf");
     assert_eq!(layout(1), "kv.service with /srv/kv/etcd.yml");
-    assert!(layout(2).contains("not here, because its settings are variables in /etc/default/etcd"), "{}", layout(2));
+    assert!(layout(2).contains("its settings are variables in /etc/default/etcd"), "{}", layout(2));
     assert!(text(&verdict(&plan, "dead_settings", &hosts[0].name)["answer"]).contains("ETCD_LOG_LEVEL"));
     assert!(text(&verdict(&plan, "others", &hosts[1].name)["answer"]).contains("Ansible"));
     let cluster = foreign.adopted().await;
@@ -119,7 +119,7 @@ async fn a_cluster_with_certificates_login_and_three_layouts_is_adopted_and_chan
     let settings =
         cluster.plan("edit_settings", json!({"cluster": cluster.id, "settings": {"log_level": "warn"}})).await;
     let said = settings["checks"].to_string();
-    assert!(said.contains("not here, because its settings are variables"), "{said}");
+    assert!(said.contains("its settings are variables"), "{said}");
 
     // A member on a foreign layout leaves: its unit is stopped, its data kept, the others' files follow and keep their owners.
     let id = cluster.member_id(&hosts[1]).await;

@@ -73,7 +73,7 @@ async fn nobody_at_the_address_and_a_closed_port_are_told_apart() {
         let (status, problem) = app.request(Method::POST, &format!("/hosts/{id}/keys"), Some(json!({}))).await;
         assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
         let title = text(&problem["title"]).to_lowercase();
-        assert!(title.contains(words) || title.contains("no answer"), "{title}");
+        assert!(title.contains(words) || title.contains("timed out"), "{title}");
     }
 }
 

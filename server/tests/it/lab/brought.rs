@@ -48,7 +48,7 @@ async fn a_snapshot_newer_than_the_etcd_installed_is_refused_in_words() {
     let brought = cluster.bring(newer).await;
     assert_eq!((&brought["version"], &brought["cluster"]), (&json!("3.6.0"), &json!(cluster.id)));
 
-    let words = "the snapshot is of etcd 3.6, here is 3.5.";
+    let words = "snapshot is from etcd 3.6; target version is 3.5.";
     let params = json!({"cluster": cluster.id, "snapshot": brought["id"]});
     let plan = cluster.plan("restore_in_place", params).await;
     let checks = plan["checks"].as_array().expect("checks");

@@ -36,7 +36,7 @@ async fn a_host_and_a_name_that_another_operation_claims_start_nothing_and_it_is
     let operation = site.app.start_operation("install_cluster", params).await;
 
     let (failed, status, answer) = try_to_start(&site, &install_on(&site, "second", &[1, 2])).await;
-    let claimed = format!("claimed by operation {operation}");
+    let claimed = format!("locked by operation {operation}");
     assert_eq!(failed, [["free_host", site.lab.hosts()[1].name.as_str(), claimed.as_str()]]);
     assert_eq!(status, StatusCode::CONFLICT, "{answer}");
     assert!(text(&answer["title"]).contains(&operation), "{answer}");

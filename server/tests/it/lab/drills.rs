@@ -123,7 +123,7 @@ async fn a_drill_beside_a_member_and_on_a_bare_host_finds_what_there_was_and_lea
     let path = format!("/hosts/{}", stage.cluster.site.ids[1]);
     let (status, refused) = stage.cluster.site.app.request(Method::DELETE, &path, None).await;
     assert_eq!(status, StatusCode::CONFLICT, "{refused}");
-    assert!(text(&refused["title"]).contains("drill runs on"), "{refused}");
+    assert!(text(&refused["title"]).contains("drill is running on"), "{refused}");
     stage.cluster.site.app.post(&format!("/drills/{id}/cancel"), json!({})).await;
     let drill = stage.ended(&id).await;
     assert_eq!((&drill["cancelled"], &drill["left"]), (&json!(true), &json!(false)), "{drill}");
@@ -143,7 +143,7 @@ async fn a_drill_beside_a_member_and_on_a_bare_host_finds_what_there_was_and_lea
         "{refused}"
     );
     let why = text(&refused["fields"][0]["message"]);
-    assert!(why.contains("too little room") && why.contains(&stage.host(1).name), "{why}");
+    assert!(why.contains("not enough free space") && why.contains(&stage.host(1).name), "{why}");
     assert_eq!(stage.member().await, before, "it was never touched");
 }
 
@@ -155,7 +155,7 @@ async fn soak_a_drill_survives_neither_a_host_without_power_nor_a_dead_console_a
     let drill = stage.ended(&lost).await;
     let problem = text(&drill["problem"]);
     assert!(
-        problem.contains(&format!("What it left on {} is removed once that answers", stage.host(1).name)),
+        problem.contains(&format!("The drill's files on {} will be removed when the host is reachable", stage.host(1).name)),
         "{problem}"
     );
     assert_eq!(drill["left"], true);
@@ -176,7 +176,7 @@ async fn soak_a_drill_survives_neither_a_host_without_power_nor_a_dead_console_a
     stage.exec(0, "touch /var/tmp/go-on").await;
     stage.cluster.site.app.launch().await;
     let drill = stage.ended(&cut).await;
-    assert!(drill["cancelled"] == true && text(&drill["problem"]).contains("it was begun anew"), "{drill}");
+    assert!(drill["cancelled"] == true && text(&drill["problem"]).contains("the drill was restarted"), "{drill}");
     until(PATIENCE, "the console that follows has removed it", async || stage.drill(&cut).await["left"] == false).await;
     let again = text(&stage.cluster.site.app.get("/drills").await[0]["id"]);
     assert_ne!(again, cut);

@@ -15,7 +15,7 @@ async fn soak_a_cluster_returns_from_a_restore_whose_files_are_in_the_legacy_dir
     site.lab.exec(host, "mv /var/lib/quorate-host /var/lib/quorate").await;
     let params = json!({"cluster": cluster.id});
     let plan = site.app.post("/plans", json!({"kind": "return_from_restore", "params": params})).await;
-    assert!(plan["warnings"].to_string().contains("since the restore is lost: "), "the revision is known: {plan}");
+    assert!(plan["warnings"].to_string().contains("since the restore will be lost ("), "the revision is known: {plan}");
     let operation = site.app.start_operation("return_from_restore", params).await;
     site.app.done(&operation, PATIENCE).await;
     let values = site.lab.exec(host, "etcdctl get '' --prefix --print-value-only").await;

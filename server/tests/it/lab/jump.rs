@@ -59,7 +59,7 @@ async fn a_host_that_only_another_reaches_carries_a_cluster() {
     let (status, problem) = site.app.request(Method::POST, &format!("/hosts/{id}/facts"), Some(json!({}))).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
     let title = text(&problem["title"]);
-    assert!(title.contains(&format!("{}: its host key is not the trusted one", way.name)), "{title}");
+    assert!(title.contains(&format!("{}: the host key does not match the trusted key", way.name)), "{title}");
     let trust = async |id: &str| text(&site.app.get(&format!("/hosts/{id}")).await["trust"]["state"]);
     until(Duration::from_secs(20), "the way's key is seen to be another", async || trust(&bastion).await == "changed")
         .await;
@@ -91,7 +91,7 @@ async fn hosts_behind_one_that_nobody_trusts_yet_wait_for_it_and_are_asked_then(
     assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
     let title = text(&problem["title"]);
     assert!(
-        title.contains(&format!("it is reached through {}, and there: its host key is not trusted", way.name)),
+        title.contains(&format!("jump host {}: the host key is not trusted", way.name)),
         "{title}"
     );
 

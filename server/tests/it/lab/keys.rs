@@ -51,7 +51,7 @@ async fn soak_saves_while_the_leaders_host_loses_power_are_answered_and_the_answ
         } else {
             let said = answer["title"].as_str().expect("words");
             assert!(status.is_server_error() && !said.is_empty(), "{n}: {status} {answer}");
-            let unknown = said.contains("not known") || said.contains("did not say");
+            let unknown = said.contains("is unknown") || said.contains("did not confirm");
             assert!(unknown || there == StatusCode::NOT_FOUND, "{n}: {said}, but it is there");
         }
     }

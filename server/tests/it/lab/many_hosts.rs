@@ -144,6 +144,6 @@ async fn a_host_is_looked_at_again_after_its_login_was_mended_and_its_history_sa
         text(&event["text"])
     };
     assert!(text_of("machine").starts_with("Kernel ") && text_of("machine").ends_with(" → 9.9.9"), "{events:#?}");
-    assert!(text_of("operation").starts_with("Install demo") && text_of("etcd") == "etcd 3.5.16 is installed");
+    assert!(text_of("operation").starts_with("Install demo") && text_of("etcd") == "etcd 3.5.16 installed");
     assert_eq!(events[1]["operation"], json!(operation));
 }

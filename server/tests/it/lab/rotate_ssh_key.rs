@@ -147,7 +147,7 @@ async fn a_login_that_loses_both_keys_gets_the_new_one_back_and_is_left_for_late
     let detail = site.app.done(&operation, PATIENCE).await;
     let new = site.key().await;
     let (lines, known) = (said(&detail, &host.name), site.known(host, logins::SUDO, &new).await);
-    assert!(known == 1 && lines.iter().any(|line| line.contains("It is there again")), "{known}: {lines:?}");
+    assert!(known == 1 && lines.iter().any(|line| line.contains("The key was added again")), "{known}: {lines:?}");
     assert_eq!(site.app.get("/ssh-keys").await[0]["hosts"], json!([host.name]), "it is named");
 
     site.lab.exec(host, "rm /usr/local/bin/mv").await;

@@ -65,7 +65,7 @@ async fn pasted_lines_trust_whom_they_name_and_warn_of_another_key() {
     assert_eq!((&row["trust"]["state"], &row["trust"]["ca"]), (&json!("trusted"), &Value::Null), "{row}");
     let row = row_when(&app, &second, "it was asked", |row| row["contact"]["state"] == "failed").await;
     assert_eq!(row["trust"]["state"], "waiting", "{row}");
-    assert!(text(&row["contact"]["reason"]).contains("another key than the pasted known_hosts lines"), "{row}");
+    assert!(text(&row["contact"]["reason"]).contains("does not match the pasted known_hosts lines"), "{row}");
     let (status, problem) = app.request(Method::POST, &format!("/hosts/{second}/facts"), Some(json!({}))).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "nothing is sent to it: {problem}");
     let trail = app.get("/audit").await.to_string();
@@ -156,7 +156,7 @@ async fn hosts_of_an_authority_are_trusted_without_a_press_and_stay_so_with_a_ne
         row_when(&app, &ids[1], "the other authority vouches for it", |row| row["trust"]["state"] == "trusted").await;
     assert_eq!(row["trust"]["ca"], next["id"], "{row}");
     let trail = app.get("/audit").await.to_string();
-    for wanted in ["host_ca.add", "host_ca.remove", "by a certificate of corp"] {
+    for wanted in ["host_ca.add", "host_ca.remove", "by a certificate from corp"] {
         assert!(trail.contains(wanted), "{wanted}: {trail}");
     }
 }

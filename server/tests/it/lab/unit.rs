@@ -104,7 +104,7 @@ async fn what_the_manual_says_runs_the_console_on_a_host_of_its_own() {
     let token = lab.exec(host, &cli("token create --name ci --role admin")).await;
     reaches(host, &lab, other, token.split_whitespace().find(|word| word.starts_with("quorate_")).expect("a token"))
         .await;
-    assert!(lab.exec(host, &cli("audit verify")).await.contains("The trail is whole"));
+    assert!(lab.exec(host, &cli("audit verify")).await.contains("The audit log is intact"));
     let owners = "find /var/lib/quorate ! -user quorate";
     assert_eq!(lab.exec(host, owners).await, "", "nothing belongs to root afterwards");
     lab.exec(host, "systemctl reload quorate && systemctl is-active quorate").await;

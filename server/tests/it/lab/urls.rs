@@ -79,7 +79,7 @@ async fn a_follower_gets_both_ports_anew_and_then_the_leader_its_peer_port() {
     // Once it is there, there is nothing to do.
     let plan = cluster.plan("update_member_urls", ports).await;
     let refused = plan["checks"].as_array().expect("checks").iter().find(|c| c["verdict"] == "fail").cloned();
-    assert_eq!(text(&refused.expect("a refusal")["advice"]), "There is nothing to do");
+    assert_eq!(text(&refused.expect("a refusal")["advice"]), "Enter a different peer or client URL");
 
     let leader = &hosts[cluster.leading().await];
     let client = if leader.name == follower.name { 2389 } else { 2379 };
