@@ -45,7 +45,7 @@ async fn material_that_does_not_fit_is_told_in_words() {
     let told = refusal(&client(&url, &foreign)).await;
     assert!(told.contains("client certificate"), "{told}");
     let told = refusal(&client(&url, &Material { ca: stranger.ca_pem(), ..good.clone() })).await;
-    assert!(told.contains("not signed by the CA"), "{told}");
+    assert!(told.contains("not signed by the configured CA"), "{told}");
     // The certificate names the address alone.
     let (_, port) = url.rsplit_once(':').expect("a port");
     let mut named = MemberEndpoint::direct(format!("https://localhost:{port}"));
@@ -53,7 +53,7 @@ async fn material_that_does_not_fit_is_told_in_words() {
     assert!(MemberClient::connect(&named).is_err(), "https without a CA");
     let plain = EtcdCluster::start(1).await;
     let told = refusal(&client(&plain.member(0).client_url().replacen("http:", "https:", 1), &good)).await;
-    assert!(told.contains("speak TLS at this port"), "{told}");
+    assert!(told.contains("use TLS on this port"), "{told}");
 }
 
 #[tokio::test]

@@ -151,7 +151,7 @@ async fn a_client_finds_its_member_again_after_a_restart() {
     let before = client.status(CALL).await.expect("status").member_id;
     cluster.member_mut(0).kill();
     until(PATIENCE, "the refusal shows", async || {
-        matches!(client.status(CALL).await, Err(e) if e.to_string() == "connection refused: nothing listens there")
+        matches!(client.status(CALL).await, Err(e) if e.to_string() == "connection refused")
     })
     .await;
     cluster.member_mut(0).run();
@@ -180,7 +180,7 @@ async fn a_member_is_reached_through_a_unix_socket() {
 
     let gone = MemberClient::connect(&MemberEndpoint::unix(url, dir.path().join("gone"))).expect("client");
     let error = gone.status(CALL).await.expect_err("no socket");
-    assert_eq!(error.to_string(), "the tunnel to it is gone");
+    assert_eq!(error.to_string(), "the SSH tunnel is closed");
 }
 
 #[tokio::test]

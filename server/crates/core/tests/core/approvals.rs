@@ -170,9 +170,9 @@ async fn one_asks_another_approves_and_it_runs_as_theirs() {
     assert_eq!(two.detail(&two.anna, &id).await.decisions, [Decision::Withdraw]);
     assert_eq!(two.store.notes_of(&two.id).await.expect("notes").requests, 1);
 
-    refused(two.approve(&two.anna, &id).await, ProblemKind::Forbidden, "somebody else");
+    refused(two.approve(&two.anna, &id).await, ProblemKind::Forbidden, "another user must approve");
     let own = two.token("anna", true).await;
-    refused(two.approve(&own, &id).await, ProblemKind::Forbidden, "somebody else");
+    refused(two.approve(&own, &id).await, ProblemKind::Forbidden, "another user must approve");
     let asleep = Actor { reauthenticated_until: None, ..two.bea.clone() };
     refused(two.approve(&asleep, &id).await, ProblemKind::Reauthenticate, "password");
     let meek = two.token("bea", false).await;
@@ -196,9 +196,9 @@ async fn one_asks_another_approves_and_it_runs_as_theirs() {
     let at = |row: &str| trail.iter().position(|is| is.starts_with(row)).unwrap_or_else(|| panic!("{row}: {trail:#?}"));
     assert!(at("anna approval.request ok") < at("bea approval.approve ok"));
     assert!(trail[at("anna operation.start ok")].ends_with("approved by bea"), "{trail:#?}");
-    assert!(trail[at("bea approval.approve ok")].contains("of anna: looks right"));
+    assert!(trail[at("bea approval.approve ok")].contains("requested by anna: looks right"));
     assert!(at("anna approval.approve denied") < at("bea approval.approve ok"));
-    refused(two.approve(&two.bea, &id).await, ProblemKind::Conflict, "bea approved this already");
+    refused(two.approve(&two.bea, &id).await, ProblemKind::Conflict, "bea already approved this request");
     assert_eq!(two.operations().await, 1);
 }
 
@@ -214,7 +214,7 @@ async fn a_program_is_no_second_person_and_neither_is_whoever_made_its_token() {
     let program = two.console.auth.actor_for_token(&token, "").await.expect("read").expect("known");
 
     let id = two.asked(&two.bea).await;
-    refused(two.approve(&program, &id).await, ProblemKind::Forbidden, "bot is a program");
+    refused(two.approve(&program, &id).await, ProblemKind::Forbidden, "bot is a service account");
     assert_eq!(
         two.detail(&program, &id).await.decisions,
         [Decision::Reject],
@@ -222,7 +222,7 @@ async fn a_program_is_no_second_person_and_neither_is_whoever_made_its_token() {
     );
 
     let id = two.asked(&program).await;
-    refused(two.approve(&two.anna, &id).await, ProblemKind::Forbidden, "You made the token");
+    refused(two.approve(&two.anna, &id).await, ProblemKind::Forbidden, "You created the API token");
     assert_eq!(two.detail(&two.anna, &id).await.decisions, [Decision::Reject]);
     assert_eq!(two.operations().await, 0, "one person alone starts nothing");
     assert!(matches!(two.approve(&two.bea, &id).await, Ok(ApprovalOutcome::Started { .. })));
@@ -262,7 +262,7 @@ async fn whoever_asked_must_still_be_allowed_to() {
     let dora = two.person("dora", Role::Operator).await;
     let (of_role, of_token) = (two.asked(&dora).await, two.token("dora", true).await);
     two.console.auth.set_role(&manage, &dora.user, Role::Viewer).await.expect("set");
-    refused(two.approve(&two.bea, &of_role).await, ProblemKind::Conflict, "dora may not do this");
+    refused(two.approve(&two.bea, &of_role).await, ProblemKind::Conflict, "dora no longer has permission");
     assert_eq!(two.kept(&of_role).await.state, ApprovalState::Void);
 
     two.console.auth.set_role(&manage, &dora.user, Role::Operator).await.expect("set");
@@ -278,7 +278,7 @@ async fn whoever_asked_must_still_be_allowed_to() {
     until(PATIENCE, "it is void", async || two.kept(&of_gone).await.state == ApprovalState::Void).await;
     let trail = two.trail().await;
     assert!(
-        trail.iter().any(|row| row.starts_with("console approval.void ok") && row.contains("cannot log in")),
+        trail.iter().any(|row| row.starts_with("console approval.void ok") && row.contains("can no longer log in")),
         "{trail:#?}"
     );
     assert_eq!(two.operations().await, 0);
@@ -293,7 +293,7 @@ async fn a_request_waits_a_day_and_an_account_made_for_it_does_not_count() {
     refused(two.approve(&young, &id).await, ProblemKind::Forbidden, "younger");
     two.clock.advance(WAITS_MILLIS);
     assert_eq!(two.state(&id).await, ApprovalState::Expired, "at once, whatever the row says");
-    refused(two.approve(&two.bea, &id).await, ProblemKind::Conflict, "in time");
+    refused(two.approve(&two.bea, &id).await, ProblemKind::Conflict, "has expired");
     let again = two.asked(&two.anna).await;
     assert_ne!(again, id, "the old one is no request any more");
     until(PATIENCE, "it is noted", async || two.kept(&id).await.state == ApprovalState::Expired).await;
@@ -316,7 +316,7 @@ async fn a_request_is_rejected_by_another_and_withdrawn_by_its_maker() {
     let rejected = console.operations.reject(&beas, &id, "wrong prefix").await.expect("rejected");
     assert_eq!((rejected.state, rejected.decision.as_str()), (ApprovalState::Rejected, "wrong prefix"));
     assert_eq!(kind(console.operations.withdraw(&annas, &id).await), ProblemKind::Conflict);
-    refused(two.approve(&two.bea, &id).await, ProblemKind::Conflict, "bea rejected this already");
+    refused(two.approve(&two.bea, &id).await, ProblemKind::Conflict, "bea already rejected this request");
     let second = two.asked(&two.anna).await;
     assert_eq!(console.operations.withdraw(&annas, &second).await.expect("withdrawn").state, ApprovalState::Withdrawn);
     let viewer = two.person("vera", Role::Viewer).await;

@@ -39,7 +39,7 @@ async fn one_switches_it_on_and_two_off() {
     assert!(!is_on(&two).await);
     assert_eq!(two.kept(&waiting).await.state, ApprovalState::Void, "nobody is asked any more");
     assert_eq!(two.kept(&request).await.state, ApprovalState::Approved);
-    assert!(events(&two).await[0].starts_with("anna and bea switched the two-person rule off"));
+    assert!(events(&two).await[0].starts_with("anna and bea disabled the two-person rule"));
     let trail = two.trail().await;
     assert!(trail.iter().any(|row| row.starts_with("anna two_person_rule.off ok approved by bea")), "{trail:#?}");
     let plan = two.plan(&two.anna).await;
@@ -62,7 +62,7 @@ async fn a_rule_under_which_nobody_could_approve_is_refused_and_a_cluster_under_
     two.console.auth.add_service_user(&manage, "bot", Role::Admin).await.expect("a program, which approves nothing");
     let on = TwoPersonRule { on: true, reason: "prod".into() };
     let refused = Problem::from(two.rule(&two.anna, on).await.expect_err("refused"));
-    assert!(refused.title.contains("Nobody else"), "{refused:?}");
+    assert!(refused.title.contains("No other user"), "{refused:?}");
     two.console.operations.forget_cluster(&forget).await.expect("forgotten");
 }
 
@@ -76,7 +76,7 @@ async fn at_the_consoles_own_machine_one_switches_it_off_and_everybody_sees_that
     assert_eq!(two.kept(&waiting).await.state, ApprovalState::Void);
     let trail = two.trail().await;
     assert!(trail.iter().any(|row| row.starts_with("cli two_person_rule.override ok quorum is lost")), "{trail:#?}");
-    assert!(events(&two).await[0].contains("at the console's own machine: quorum is lost"));
+    assert!(events(&two).await[0].contains("on the console's machine: quorum is lost"));
     assert!(two.console.operations.switch_two_persons_off(&two.id, "again").await.is_err());
 }
 

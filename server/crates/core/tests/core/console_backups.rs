@@ -178,7 +178,7 @@ async fn a_copy_that_came_to_nothing_says_why_and_is_an_alarm_later() {
     let failed = desk.ended(1).await.remove(0);
     assert_eq!(failed.state, SnapshotState::Failed);
     assert!(
-        failed.problem.contains("is it not there") || failed.problem.contains("it is not there"),
+        failed.problem.contains("not found; check that the disk is mounted"),
         "{}",
         failed.problem
     );
@@ -200,9 +200,9 @@ async fn nothing_is_copied_below_a_mount_point_and_no_older_copy_is_forgotten() 
     fs::DirBuilder::new().mode(0o700).create(&vault).expect("a mount point");
     let failed = desk.copy(None).await;
     assert_eq!(failed.state, SnapshotState::Failed);
-    assert!(failed.problem.contains("Is its disk mounted?"), "{}", failed.problem);
+    assert!(failed.problem.contains("Check that the disk is mounted."), "{}", failed.problem);
     assert_eq!(fs::read_dir(&vault).expect("the mount point").count(), 0);
-    assert!(desk.vault().await.problem.contains("Is its disk mounted?"));
+    assert!(desk.vault().await.problem.contains("Check that the disk is mounted."));
     assert!(desk.copies().await.backups.iter().any(|copy| copy.id == good.id));
     fs::remove_dir(&vault).expect("it is empty");
     fs::rename(&disk, &vault).expect("mounted");

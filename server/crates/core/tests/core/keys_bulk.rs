@@ -153,7 +153,7 @@ async fn what_is_wrong_is_told_with_the_line_of_the_file_that_was_brought() {
     // Empty lines and a document of several lines a record: the record's number is another one than its line's.
     let lines: String = (1..=15).map(|n| format!("{{\"key\":\"/{n}\",\"value\":\"x\"}}\n")).collect();
     let lines = keep(format!("{lines}\n{{\"key\":\"\",\"value\":\"x\"}}\n")).await;
-    let why = "the key is empty; etcd knows no empty one";
+    let why = "the key is empty, which etcd does not allow";
     assert_eq!(problems(&lines).await, [(17, format!("record 16: {why}"))]);
     let yaml: String = (1..=5).map(|n| format!("- key: /{n}\n  value: |\n    x\n")).collect();
     let yaml = keep(format!("{yaml}\n- key: \"\"\n  value: y\n")).await;

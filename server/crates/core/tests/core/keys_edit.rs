@@ -56,9 +56,9 @@ async fn a_change_is_audited_with_its_revision_and_never_with_its_value() {
     assert_eq!(
         of("key.put"),
         [
-            "key.put|Ok|orders /a|begun, a new key",
+            "key.put|Ok|orders /a|started, new key",
             &format!("key.put|Ok|orders /a|revision {first}"),
-            &format!("key.put|Ok|orders /a|begun, over revision {first}"),
+            &format!("key.put|Ok|orders /a|started, replacing revision {first}"),
             &format!("key.put|Ok|orders /a|revision {second}"),
         ]
     );
@@ -187,7 +187,7 @@ async fn a_lease_is_kept_set_or_dropped_and_one_that_ended_is_told() {
     let gone = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/b", 0, "1") };
     assert!(problem(stage.put(&gone).await).message_for("lease_id").is_some());
     let rows = stage.audit().await;
-    assert!(rows.iter().any(|r| r.starts_with("lease.revoke|Ok|") && r.contains("1 key goes with it")), "{rows:?}");
+    assert!(rows.iter().any(|r| r.starts_with("lease.revoke|Ok|") && r.contains("1 key attached")), "{rows:?}");
     let ended = stage.console.keys.keep_lease_alive(&stage.all().await, lease.id).await.map_err(Problem::from);
     assert_eq!(ended.expect_err("ended").kind, ProblemKind::NotFound);
     for ttl in [0, -5, 9_000_000_001] {
@@ -211,7 +211,7 @@ async fn what_goes_with_a_lease_is_kept_before_and_named_in_the_trail() {
     let files = stage.console.keys.key_files(&stage.all().await).await.expect("files");
     assert_eq!(files.iter().map(|file| file.keys).collect::<Vec<_>>(), [Wide(2)]);
     let id = &files[0].id;
-    let told = format!("lease.revoke|Ok|orders|lease {lease}, 2 keys go with it, kept as {id}: /session/a, /session/b");
+    let told = format!("lease.revoke|Ok|orders|lease {lease}, 2 keys attached, saved as {id}: /session/a, /session/b");
     let rows = stage.audit().await;
     assert!(rows.contains(&told), "{rows:?}");
     let file = stage.console.keys.download_key_file(&stage.all().await, id, false).await.expect("a file");
@@ -252,7 +252,7 @@ async fn a_key_is_renamed_or_copied_in_one_step_and_never_onto_another() {
         .await
         .expect("renamed");
     assert_eq!((stage.value("/a").await, stage.value("/c").await), (None, Some(b"1".to_vec())));
-    assert!(renamed.note.contains("the new one stays"), "{}", renamed.note);
+    assert!(renamed.note.contains("does not delete the new key"), "{}", renamed.note);
     stage.undo(&renamed.undo.expect("undo")).await.expect("undone");
     assert_eq!((stage.value("/a").await, stage.value("/c").await), (Some(b"1".to_vec()), Some(b"1".to_vec())));
     let mixed = stage.console.keys.move_key(&copy, &stage.permit("/d").await, &mv("/d", first, false)).await;

@@ -196,7 +196,7 @@ async fn a_tab_is_told_which_changes_a_compaction_took_from_it() {
     while missed.missed.is_empty() {
         missed = news(&mut tab).await;
     }
-    let words = format!("etcd was compacted: what changed after revision {told} up to {last} cannot be told any more.");
+    let words = format!("etcd was compacted: changes after revision {told} up to {last} are no longer available.");
     assert_eq!((missed.missed, missed.changes.len()), (words, 0));
     // From there on nothing is missing.
     let after = until_some(PATIENCE, "a write", async || {

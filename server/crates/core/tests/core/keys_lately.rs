@@ -67,10 +67,10 @@ async fn what_changed_before_anybody_looked_is_known_from_what_the_console_noted
         .await;
         let (lately, note) = changed(begun.plus_millis(4 * HOUR)).await;
         assert_eq!(lately, "/new", "indexed: {indexed}");
-        assert!(note.contains("Nobody noted when keys changed between"), "the clock went on at once: {note}");
+        assert!(note.contains("Modification times were not recorded between"), "the clock went on at once: {note}");
         assert_eq!(changed(begun.plus_millis(-HOUR)).await.0, "/new /old");
         let (all, note) = changed(begun.plus_millis(-100 * HOUR)).await;
-        assert!(all == "/new /old" && note.contains("Changes are known since"), "{all}: {note}");
+        assert!(all == "/new /old" && note.contains("Modification times are available since"), "{all}: {note}");
     }
     console.stop().await;
 }

@@ -60,13 +60,13 @@ async fn a_change_that_the_console_died_over_is_resolved_by_looking() {
     tx.commit().await.expect("commit");
     let unsure = stage.undo(&second.undo.expect("undo")).await.expect("an answer");
     assert_eq!(unsure.outcome, EditOutcome::Lost);
-    assert!(unsure.note.contains("never heard"), "{}", unsure.note);
+    assert!(unsure.note.contains("never confirmed"), "{}", unsure.note);
     let early = problem(stage.undo(&young.id).await);
-    assert!(early.kind == ProblemKind::Conflict && early.detail.contains("on its way"), "{early:?}");
+    assert!(early.kind == ProblemKind::Conflict && early.detail.contains("still be in progress"), "{early:?}");
     assert_eq!(problem(stage.undo(&young.id).await).kind, ProblemKind::Conflict, "it is kept");
     let never = problem(stage.undo(&kept.id).await);
     assert_eq!(never.kind, ProblemKind::Conflict);
-    assert!(never.title.contains("never made"), "{never:?}");
+    assert!(never.title.contains("never applied"), "{never:?}");
     assert_eq!(problem(stage.undo(&kept.id).await).kind, ProblemKind::NotFound, "it is resolved");
 }
 
@@ -86,7 +86,7 @@ async fn a_change_whose_answer_is_lost_is_found_in_the_cluster() {
     let answer = saving.await.expect("task").expect("an answer");
     let there = stage.there("/a").await.expect("a key").mod_revision.cast_unsigned();
     assert_eq!((answer.outcome, answer.revision.0), (EditOutcome::Done, there), "{answer:?}");
-    assert!(answer.note.contains("answer was lost"), "{}", answer.note);
+    assert!(answer.note.contains("response from etcd was lost"), "{}", answer.note);
     stage.undo(&answer.undo.expect("undo")).await.expect("undone");
     assert_eq!(stage.value("/a").await, Some(b"1".to_vec()));
 }

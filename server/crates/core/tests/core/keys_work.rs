@@ -71,12 +71,12 @@ async fn a_prefix_goes_but_for_what_was_written_after_the_review_and_comes_back_
     assert!(!told.contains("value of"), "a plan holds no value");
     stage.put("/app/007", "somebody was faster").await;
     let detail = done(&stage, &plan).await;
-    let by_hand = |plan: &PlanView| plan.runbook.contains("\necho 'By hand");
+    let by_hand = |plan: &PlanView| plan.runbook.contains("\necho 'Run manually");
     assert!(by_hand(&plan) && !by_hand(&detail.plan), "what is done is not left to do: {}", detail.plan.runbook);
     assert_eq!(stage.value("/app/006").await, None);
     assert_eq!(stage.value("/app/007").await.as_deref(), Some("somebody was faster"));
     assert_eq!(stage.value("/apple").await.as_deref(), Some("stays"));
-    assert!(detail.output.iter().any(|line| line.text.contains("1 were changed since")), "{:?}", detail.output);
+    assert!(detail.output.iter().any(|line| line.text.contains("1 skipped (changed in the meantime)")), "{:?}", detail.output);
     assert!(!detail.output.iter().any(|line| line.text.contains("value of")), "nor does its output");
 
     let kept = files(&stage).await.remove(0);
@@ -212,7 +212,7 @@ async fn masked_values_are_not_copied_to_where_everybody_reads_them() {
     stage.put("/registry/secrets/a", "hush").await;
     for prefix in ["/registry/", "/registry/secrets/"] {
         let refused = copy(prefix, "/old/").await.expect_err("a masked value");
-        assert!(refused.message_for("to_prefix").is_some_and(|why| why.contains("Masked values")), "{refused:?}");
+        assert!(refused.message_for("to_prefix").is_some_and(|why| why.contains("has masked values")), "{refused:?}");
     }
     assert!(copy("/registry/secrets/", "/registry/secrets/old/").await.is_ok());
 
@@ -221,7 +221,7 @@ async fn masked_values_are_not_copied_to_where_everybody_reads_them() {
     let mut params = copy("/registry/", "/old/").await.expect("there are none any more").params;
     params["revision"] = json!(then.to_string());
     let refused = plan(&stage, &Actor::cli(), "copy_keys", params).await.expect_err("there was one then");
-    assert!(refused.message_for("to_prefix").is_some_and(|why| why.contains("Masked values")), "{refused:?}");
+    assert!(refused.message_for("to_prefix").is_some_and(|why| why.contains("has masked values")), "{refused:?}");
 }
 
 #[tokio::test]
@@ -308,7 +308,7 @@ async fn the_trail_says_which_keys_many_were_and_whoever_may_not_see_them_reads_
         let output = stage.console.operations.output(&view, id, 0).await.expect("output");
         assert!(!output.is_empty() && whole.steps.len() == whole.plan.steps.len());
         let told = serde_json::to_string(&(&whole, &output)).expect("json");
-        assert!(!told.contains("/pay") && told.contains("your rules narrow"), "{told}");
+        assert!(!told.contains("/pay") && told.contains("your key rules restrict"), "{told}");
     }
     let bert = Stage::somebody(Role::Viewer, vec![rule("/pay/")]);
     let view = stage.permit::<act::ViewOperations>(&bert, Scope::Global).await;

@@ -151,7 +151,7 @@ async fn a_killed_leader_is_replaced_in_the_views_and_told_once() {
 
     let view = theatre.view("another leads", |v| v.leader.is_some_and(|id| id != old_id)).await;
     assert!(view.seq > first.seq && view.taken_at >= first.taken_at);
-    assert_eq!(view.health().text, "At risk: 2 of 3 voters, the next loss stops writes");
+    assert_eq!(view.health().text, "At risk: 2 of 3 voters, one more failure stops writes");
     let lost = find(&view, &name);
     assert!(
         matches!(&lost.reachability, Reachability::Unreachable { reason, .. } if reason.contains("connection")),
@@ -167,7 +167,7 @@ async fn a_killed_leader_is_replaced_in_the_views_and_told_once() {
     let new = view.leader_member().expect("a leader").name.clone();
     let changed = theatre.events(Kind::LeaderChanged);
     assert_eq!(changed.len(), 1, "{changed:?}");
-    assert!(changed[0].text.starts_with(&format!("{new} leads")), "{changed:?}");
+    assert!(changed[0].text.starts_with(&format!("{new} was elected leader")), "{changed:?}");
     assert_eq!((theatre.events(Kind::MemberLost).len(), theatre.events(Kind::MemberBack).len()), (1, 1));
     assert_eq!((theatre.events(Kind::QuorumLost), theatre.events(Kind::MemberRemoved)), (vec![], vec![]));
 }
@@ -212,7 +212,7 @@ async fn a_frozen_member_does_not_hold_up_the_others() {
         }
     };
     let Reachability::Unreachable { reason, since } = &find(&view, &name).reachability else { panic!("answers") };
-    assert_eq!(reason, "no answer within 1 s");
+    assert_eq!(reason, "timed out after 1 s");
     assert!(*since <= view.taken_at);
     let later = theatre.view("views go on", |v| v.seq.0 > last + 3).await;
     assert!(
@@ -271,7 +271,7 @@ async fn a_wrong_record_is_corrected_by_the_members() {
     let id = wrong.id.clone();
     live.add(wrong);
     let first = live.view(&id).expect("a view at once");
-    assert_eq!((first.members.len(), first.health().text.as_str()), (3, "Not seen yet"));
+    assert_eq!((first.members.len(), first.health().text.as_str()), (3, "Not polled yet"));
     until(PATIENCE, "the members tell who they are", async || live.view(&id).is_some_and(|v| well(&v, 3))).await;
     let mut expected: Vec<MemberId> = Vec::new();
     for i in 0..3 {
@@ -350,7 +350,7 @@ async fn a_way_that_opens_slowly_is_waited_for_and_not_begun_anew() {
     until(PATIENCE, "the reason is told", async || {
         let view = live.view(&id).expect("a view");
         matches!(&view.members[0].reachability,
-            Reachability::Unreachable { reason, .. } if reason == "the way to it is still being opened")
+            Reachability::Unreachable { reason, .. } if reason == "still connecting")
     })
     .await;
     assert_eq!(way.asked.load(Ordering::SeqCst), 1);

@@ -143,7 +143,7 @@ async fn a_drill_tells_whether_what_came_back_is_what_there_was() {
     let mut tx = bench.store.begin().await.expect("a change");
     tx.set_snapshot_content(&snapshot.id, None, Some(&other), "").await.expect("set");
     tx.commit().await.expect("commit");
-    assert!(bench.drilled(&snapshot.id).await.problem.contains("digest"));
+    assert!(bench.drilled(&snapshot.id).await.problem.contains("checksum"));
     let missing = bench.snapshot("gone.db").await;
     let vault = bench.dir.path().join("vault/gone.db");
     std::fs::remove_file(vault).expect("removed");
@@ -215,7 +215,7 @@ async fn a_snapshot_is_browsed_compared_and_brought_back_key_by_key_and_never_wr
     }
 
     let put = bench.console.auth.permit::<act::WriteKeys>(&cli, below("/app/a")).await;
-    assert!(refused(put).title.contains("only be read"));
+    assert!(refused(put).title.contains("read-only"));
     for role in [Role::Viewer, Role::Operator] {
         let anna = Stage::somebody(role, Vec::new());
         let names = bench.console.auth.permit::<act::ViewKeys>(&anna, Scope::Cluster(open.id.clone())).await;
@@ -247,7 +247,7 @@ async fn a_drill_that_an_ended_console_left_says_so() {
     let next = Console::new(bench.store.clone(), Arc::new(SystemClock), config);
     next.bring_up().await.expect("up");
     let ended = bench.ended(&drill.id).await;
-    assert!(ended.cancelled && ended.problem.contains("console was ended"), "its snapshot is gone: {ended:?}");
+    assert!(ended.cancelled && ended.problem.contains("console stopped during the drill"), "its snapshot is gone: {ended:?}");
     next.stop().await;
 }
 

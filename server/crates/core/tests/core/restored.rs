@@ -188,7 +188,7 @@ async fn nothing_acts_by_itself_on_what_a_restored_database_says() {
     for n in 1..=5 {
         let row = store.operation(&operation(n)).await.expect("read").expect("there");
         assert_eq!(row.state, OperationState::Stuck, "{n}");
-        assert!(row.reason.contains("of 1970-01-01 00:00:01 UTC"), "{}", row.reason);
+        assert!(row.reason.contains("taken at 1970-01-01 00:00:01 UTC"), "{}", row.reason);
         let log = store.log(&operation(n)).await.expect("a log");
         assert_eq!(log.last().map(|entry| entry.kind), Some(LogKind::Restored), "nobody went on");
     }
@@ -198,13 +198,13 @@ async fn nothing_acts_by_itself_on_what_a_restored_database_says() {
     assert!(schedule.next_at > Some(Timestamp(30 * DAY)) && schedule.next_drill_at > Some(Timestamp(30 * DAY)));
     let snapshot = store.snapshots(&Default::default(), 9).await.expect("read").remove(0);
     assert_eq!(snapshot.state, SnapshotState::Failed);
-    assert!(snapshot.problem.contains("Look into the vault") && finished.exists(), "{}", snapshot.problem);
+    assert!(snapshot.problem.contains("Check the backup storage") && finished.exists(), "{}", snapshot.problem);
     assert!(store.session("cookie").await.expect("read").is_none());
     let told = until_some(PATIENCE, "the task says that it waits", async || {
         store.host_tasks().await.expect("read").pop().filter(|task| !task.problem.is_empty())
     })
     .await;
-    assert!(told.problem.contains("restored from a copy"), "{}", told.problem);
+    assert!(told.problem.contains("restored from a backup"), "{}", told.problem);
     let audit = store.audit_page(None, 50).await.expect("rows");
     let restores = audit.iter().filter(|row| row.action == "console.restore").count();
     assert_eq!((restores, audit.iter().filter(|row| row.action == "operation.stuck").count()), (1, 5));
@@ -223,7 +223,7 @@ async fn a_copy_that_was_put_in_place_by_hand_is_settled_when_the_console_starts
     let desk = Desk::over(new).await;
     let row = desk.store.operation(&operation(1)).await.expect("read").expect("there");
     assert_eq!(row.state, OperationState::Stuck);
-    assert!(row.reason.contains("restored from a copy"), "{}", row.reason);
+    assert!(row.reason.contains("restored from a console backup"), "{}", row.reason);
     let known = desk.console.backups.console_backups(&desk.view().await).await.expect("copies");
     assert_eq!(known.restored.map(|restored| restored.backup_of), Some(Timestamp(1000)));
     desk.console.stop().await;

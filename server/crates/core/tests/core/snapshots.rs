@@ -221,7 +221,7 @@ async fn a_member_that_dies_midway_leaves_a_failed_row_and_an_empty_vault() {
     stage.etcd.member_mut(0).kill();
     let row = stage.ended(&row.id).await;
     assert_eq!(row.state, SnapshotState::Failed);
-    assert!(row.problem.contains("broke off") && row.problem.contains("Take it again"), "{}", row.problem);
+    assert!(row.problem.contains("was interrupted") && row.problem.contains("Take a new snapshot"), "{}", row.problem);
     assert_eq!(stage.files(), Vec::<String>::new());
     let health = stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert_eq!((health.problem, health.last_good), (row.problem, None));
@@ -234,10 +234,10 @@ async fn soak_one_that_is_cancelled_leaves_nothing_and_says_so() {
     let row = stage.begun_to_send().await;
     stage.console.backups.cancel_snapshot(&stage.taking().await, &row.id).await.expect("cancelled");
     let row = stage.ended(&row.id).await;
-    assert_eq!((row.state, row.problem.as_str()), (SnapshotState::Failed, "It was cancelled"));
+    assert_eq!((row.state, row.problem.as_str()), (SnapshotState::Failed, "The snapshot was cancelled"));
     assert_eq!(stage.files(), Vec::<String>::new());
     let again = stage.console.backups.cancel_snapshot(&stage.taking().await, &row.id).await.map_err(Problem::from);
-    assert!(again.is_err_and(|problem| problem.title.contains("not being taken")));
+    assert!(again.is_err_and(|problem| problem.title.contains("no longer in progress")));
     stage.taken().await;
     stage.console.stop().await;
 }
@@ -247,7 +247,7 @@ async fn a_budget_that_is_too_small_is_told_before_anything_is_written() {
     let stage = Stage::raise(1, 2).await;
     stage.set_budget(4096).await;
     let refused = stage.begin().await.expect_err("too small");
-    assert!(refused.title.contains("may hold 1 MiB"), "{refused:?}");
+    assert!(refused.title.contains("size limit of 1 MiB"), "{refused:?}");
     assert_eq!((stage.files(), stage.store.snapshots_taking().await.expect("rows")), (Vec::new(), Vec::new()));
     stage.console.stop().await;
 }
@@ -265,7 +265,7 @@ async fn what_a_killed_console_left_is_failed_and_gone_at_the_next_start() {
     let mut tx = stage.store.begin().await.expect("a change");
     tx.insert_snapshot(&left).await.expect("a row");
     tx.commit().await.expect("commit");
-    assert!(stage.begin().await.is_err_and(|problem| problem.title.contains("being taken")), "one at a time");
+    assert!(stage.begin().await.is_err_and(|problem| problem.title.contains("already in progress")), "one at a time");
     stage.console.stop().await;
     // Killed between the last byte and the row.
     std::fs::write(stage.vault_dir().join(&left.name), b"whole, and not known to be").expect("a file");
@@ -274,7 +274,7 @@ async fn what_a_killed_console_left_is_failed_and_gone_at_the_next_start() {
     console.bring_up().await.expect("up");
     let row = stage.store.snapshot(&left.id).await.expect("read").expect("a row");
     assert_eq!(row.state, SnapshotState::Failed);
-    assert!(row.problem.contains("console was stopped"), "{}", row.problem);
+    assert!(row.problem.contains("console stopped"), "{}", row.problem);
     assert_eq!(stage.files(), [good.name.clone(), format!("{}.manifest.json", good.name)]);
     console.stop().await;
 }

@@ -85,7 +85,7 @@ async fn no_snapshot_is_begun_beside_a_restore() {
     stage.seen(1).await;
     let restore = working(&stage, 5, "restore_in_place").await;
     let refused = stage.begin().await.expect_err("beside a restore");
-    assert!(refused.title.contains("restores the cluster"), "{refused:?}");
+    assert!(refused.title.contains("is restoring the cluster"), "{refused:?}");
 
     let schedule = hourly(&stage, 9).await;
     let elsewhere: Permit<act::ManageSnapshots> =
@@ -131,7 +131,7 @@ async fn a_run_that_comes_to_nothing_is_a_failed_snapshot_and_an_alarm_later() {
         stage.store.snapshots(&filter, 5).await.expect("rows").pop()
     })
     .await;
-    assert!(failed.problem.contains("may hold 1 MiB"), "{}", failed.problem);
+    assert!(failed.problem.contains("size limit of 1 MiB"), "{}", failed.problem);
     assert!(row(&stage, &schedule.id).await.next_at > Some(failed.at), "it is not tried all the time");
     let off = NewSchedule { enabled: false, ..schedule.given.clone() };
     let edited = stage.console.backups.edit_schedule(&stage.manage().await, &schedule.id, off).await.expect("edited");
@@ -209,7 +209,7 @@ async fn a_deletion_that_broke_off_goes_on_after_the_next_snapshot() {
     let folder = stage.vault_dir().join(format!("{}.configurations.json", first.name));
     std::fs::create_dir(&folder).expect("in the way");
     stage.clock.advance(HOUR + 60_000);
-    until(PATIENCE, "its deletion broke off", async || stage.vault().await.problem.contains("could not delete")).await;
+    until(PATIENCE, "its deletion broke off", async || stage.vault().await.problem.contains("cannot delete")).await;
     assert_eq!(stage.row(&first.id).await.state, SnapshotState::Failed);
     std::fs::remove_dir(&folder).expect("out of the way");
     stage.clock.advance(HOUR + 60_000);
@@ -263,9 +263,9 @@ async fn a_drill_on_a_host_that_is_not_reached_is_an_alarm_and_the_host_stays_wh
     let asked = NewDrill { host: Some(host.id.clone()) };
     let refused = stage.console.backups.drill(&stage.taking().await, &snapshot.id, &asked).await.map_err(Problem::from);
     let refused = refused.expect_err("refused").fields.remove(0);
-    assert!(refused.field == "host" && refused.message.contains("gone cannot be reached"), "{refused:?}");
+    assert!(refused.field == "host" && refused.message.contains("gone is unreachable"), "{refused:?}");
     let refused = stage.console.hosts.forget_host(&manage, &host.id).await.map_err(Problem::from).expect_err("refused");
-    assert!(refused.title.contains("has its drills made on gone"), "{}", refused.title);
+    assert!(refused.title.contains("runs its restore drills on gone"), "{}", refused.title);
 
     stage.clock.advance(8 * 24 * HOUR);
     // One that begins looks for what is due at once.
@@ -277,7 +277,7 @@ async fn a_drill_on_a_host_that_is_not_reached_is_an_alarm_and_the_host_stays_wh
     })
     .await;
     assert_eq!((failed.host.as_ref(), failed.host_name.as_str(), failed.left), (Some(&host.id), "gone", false));
-    assert!(failed.problem.contains("gone cannot be reached"), "{}", failed.problem);
+    assert!(failed.problem.contains("gone is unreachable"), "{}", failed.problem);
     let health = stage.console.backups.backup_health(&view).await.expect("health");
     assert!(health.alarms() && health.drill_problem == failed.problem);
 

@@ -55,13 +55,13 @@ async fn a_disk_that_is_not_mounted_costs_no_snapshot_its_good_name() {
     let (one, other) = (stage.taken().await, stage.taken().await);
     let disk = unmounted(&stage);
     let refused = downloads(&stage, &one).await.expect_err("not there");
-    assert!(refused.title.contains("Is its disk mounted?"), "{refused:?}");
-    assert!(stage.vault().await.problem.contains("Is its disk mounted?"));
+    assert!(refused.title.contains("Check that the disk is mounted."), "{refused:?}");
+    assert!(stage.vault().await.problem.contains("Check that the disk is mounted."));
     assert_eq!(deleted(&stage, &one, false).await.expect_err("nothing would be deleted").kind, ProblemKind::Conflict);
     assert!(stage.row(&one.id).await.is_good() && stage.row(&other.id).await.is_good());
     let begun = stage.begin().await.expect("begun");
     let failed = stage.ended(&begun.id).await;
-    assert!(failed.problem.contains("Is its disk mounted?"), "{}", failed.problem);
+    assert!(failed.problem.contains("Check that the disk is mounted."), "{}", failed.problem);
     assert_eq!(files(&stage.vault_dir()), Vec::<String>::new(), "nothing is written below a mount point");
     // What is gone for good can be forgotten, and only that.
     deleted(&stage, &other, true).await.expect("forgotten");
@@ -82,7 +82,7 @@ async fn who_tries_a_vault_without_snapshots_does_not_make_its_mount_point_the_v
     assert_eq!(tried().await, "");
     let disk = unmounted(&stage);
     let problem = tried().await;
-    assert!(problem.contains("Is its disk mounted?") && problem.contains("save the vault's settings"), "{problem}");
+    assert!(problem.contains("Check that the disk is mounted.") && problem.contains("save the storage settings"), "{problem}");
     mounted(&stage, &disk);
     assert_eq!(tried().await, "");
     // Emptied on purpose: whoever saves the vault says so.
@@ -118,14 +118,14 @@ async fn a_failed_one_that_is_whole_after_all_is_good_again_and_one_that_is_not_
     flipped[whole.len() / 2] ^= 1;
     fs::write(&path, &flipped).expect("a flipped bit");
     let still = checked(&stage, &row).await;
-    assert!(still.state == SnapshotState::Failed && still.problem.contains("SHA-256 is another"), "{}", still.problem);
+    assert!(still.state == SnapshotState::Failed && still.problem.contains("the file changed after it was stored"), "{}", still.problem);
     fs::write(&path, &whole).expect("brought back");
     let good = checked(&stage, &row).await;
     assert_eq!((good.state, good.problem.as_str(), &good.sha256), (SnapshotState::Good, "", &row.sha256));
     downloads(&stage, &row).await.expect("good again");
     assert_eq!(stage.audited(&row.name).await.iter().filter(|action| *action == "snapshot.check").count(), 2);
     let again = stage.console.backups.check_snapshot(&stage.manage().await, &row.id).await.map_err(Problem::from);
-    assert!(again.is_err_and(|problem| problem.title.contains("did not fail")));
+    assert!(again.is_err_and(|problem| problem.title.contains("has not failed")));
     // Of one that never was good, only its manifest knows what it was to be.
     stage.not_ended(&good).await;
     let mut tx = stage.store.begin().await.expect("a change");

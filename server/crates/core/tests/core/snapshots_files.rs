@@ -165,7 +165,7 @@ async fn an_upload_is_cancelled_by_whoever_looks_at_the_list_and_ends_with_the_c
     until_some(PATIENCE, "the upload is on its way", coming).await;
     stage.console.stop().await;
     let told = upload.await.expect("answered").expect_err("the console stops");
-    assert!(told.title.contains("stopping"), "{told:?}");
+    assert!(told.title.contains("shutting down"), "{told:?}");
     assert_eq!((rows(&stage).await, stage.files()), (1, files));
 }
 

@@ -77,7 +77,7 @@ async fn a_store_that_is_gone_in_the_middle_is_a_failed_row_and_nothing_is_visib
     let vault = far(&stage, wire.address).await;
     let row = taken(&stage, &vault).await;
     assert!(wire.was_cut() && row.state == SnapshotState::Failed, "{row:?}");
-    assert!(row.problem.contains("is not reached") && !row.problem.contains(SECRET), "{}", row.problem);
+    assert!(row.problem.contains("is unreachable") && !row.problem.contains(SECRET), "{}", row.problem);
     assert_eq!(files(&objects(&server)), Vec::<String>::new());
     // The cluster is free for the next one.
     stage.taken().await;
@@ -209,7 +209,7 @@ async fn one_that_was_whole_in_a_bucket_when_the_console_was_killed_is_good_soon
     object.set_len(cut.bytes.0 / 2).expect("cut");
     let stage = stage.again().await;
     let row = stage.ended(&cut.id).await;
-    assert!(row.state == SnapshotState::Failed && row.problem.contains("console was stopped"), "{}", row.problem);
+    assert!(row.state == SnapshotState::Failed && row.problem.contains("console stopped"), "{}", row.problem);
     assert!(!files(&objects(&server)).iter().any(|name| name.starts_with(&cut.name)));
     stage.console.stop().await;
 }
@@ -226,7 +226,7 @@ async fn a_store_that_does_not_answer_at_the_start_leaves_a_row_that_can_be_chec
     drop(wire);
     let stage = stage.again().await;
     let row = stage.ended(&good.id).await;
-    assert!(row.state == SnapshotState::Failed && row.problem.contains("check it again"), "{}", row.problem);
+    assert!(row.state == SnapshotState::Failed && row.problem.contains("verify the snapshot again"), "{}", row.problem);
     let _wire = Wire::at(address, server.address, 200_000_000, false).await;
     stage.console.backups.check_snapshot(&stage.manage().await, &good.id).await.expect("begun");
     until(PATIENCE, "it is good again", async || stage.row(&good.id).await.is_good()).await;
@@ -251,11 +251,11 @@ async fn a_bucket_that_was_emptied_is_the_vaults_problem_and_not_that_of_every_s
     std::fs::rename(objects(&server), &elsewhere).expect("moved");
     let refused =
         stage.console.backups.download_snapshot(&stage.read().await, &row.id).await.map(drop).map_err(Problem::from);
-    assert!(refused.expect_err("gone").title.contains("Is it the right bucket and prefix"));
+    assert!(refused.expect_err("gone").title.contains("Check the bucket and prefix"));
     let deleted = stage.console.backups.delete_snapshot(&stage.manage().await, &row.id, false).await;
     assert!(deleted.is_err() && stage.row(&row.id).await.is_good());
     let tried = stage.console.backups.try_vault(&stage.manage().await, &vault.id).await.expect("tried");
-    assert!(tried.problem.contains("Nothing of the vault far is found"), "{}", tried.problem);
+    assert!(tried.problem.contains("Backup storage far not found"), "{}", tried.problem);
     std::fs::remove_dir_all(objects(&server)).expect("what the try made");
     std::fs::rename(&elsewhere, objects(&server)).expect("moved back");
     stage.console.backups.download_snapshot(&stage.read().await, &row.id).await.map(drop).expect("there again");
@@ -265,7 +265,7 @@ async fn a_bucket_that_was_emptied_is_the_vaults_problem_and_not_that_of_every_s
     for prefix in ["one", "", "/one/within/"] {
         let refused = made(&stage, "again", place(server.address, prefix), SECRET).await.expect_err("one place");
         assert!(
-            refused.message_for("prefix").is_some_and(|told| told.contains("The vault far is there")),
+            refused.message_for("prefix").is_some_and(|told| told.contains("overlaps backup storage far")),
             "{refused:?}"
         );
     }

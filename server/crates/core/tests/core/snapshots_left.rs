@@ -55,7 +55,7 @@ async fn one_whose_file_is_shorter_than_its_manifest_says_is_gone_at_the_next_st
     file.set_len(good.bytes.0 - 1).expect("cut");
     let stage = stage.again().await;
     let row = stage.row(&good.id).await;
-    assert!(row.state == SnapshotState::Failed && row.problem.contains("console was stopped"), "{}", row.problem);
+    assert!(row.state == SnapshotState::Failed && row.problem.contains("console stopped"), "{}", row.problem);
     assert_eq!(stage.files(), Vec::<String>::new());
     stage.console.stop().await;
 }
@@ -72,12 +72,12 @@ async fn a_disk_that_hangs_keeps_no_console_from_starting_and_is_not_written_bef
     mkfifo(&manifest, Mode::S_IRUSR | Mode::S_IWUSR).expect("a pipe");
     let stage = stage.again().await;
     let row = stage.row(&left.id).await;
-    assert!(row.state == SnapshotState::Failed && row.problem.contains("did not answer"), "{}", row.problem);
+    assert!(row.state == SnapshotState::Failed && row.problem.contains("did not respond"), "{}", row.problem);
     let refused = until_some(PATIENCE, "the cluster is seen", async || {
         stage.begin().await.err().filter(|problem| !problem.title.contains("leader"))
     })
     .await;
-    assert!(refused.title.contains("The vault local does not answer"), "{refused:?}");
+    assert!(refused.title.contains("Backup storage local is not responding"), "{refused:?}");
     let deleted =
         stage.console.backups.delete_snapshot(&stage.manage().await, &good.id, false).await.map_err(Problem::from);
     assert_eq!(deleted.expect_err("not looked through").kind, ProblemKind::Unavailable);

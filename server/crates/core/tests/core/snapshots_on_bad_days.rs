@@ -83,7 +83,7 @@ async fn a_run_that_finds_nobody_for_ten_minutes_has_failed() {
     })
     .await;
     assert_eq!(failed.state, SnapshotState::Failed);
-    assert!(failed.problem.contains("No snapshot can be taken of orders now"), "{}", failed.problem);
+    assert!(failed.problem.contains("Cannot take a snapshot of orders"), "{}", failed.problem);
     assert!(failed.at.since(due) >= 10 * MINUTE.unsigned_abs(), "after {} ms", failed.at.since(due));
     stage.console.stop().await;
 }

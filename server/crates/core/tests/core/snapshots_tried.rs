@@ -142,12 +142,13 @@ async fn one_that_etcd_refuses_is_no_last_good_one() {
     let begun =
         stage.console.backups.drill(&stage.taking().await, &broken.id, &NewDrill::default()).await.expect("begun");
     let drill = ended(&stage, &begun.id).await;
-    assert!(drill.problem.contains("etcd 3.5.16 does not"), "{}", drill.problem);
+    let refusals = ["etcd 3.5.16 rejected the snapshot", "etcd 3.5.16 failed to start"];
+    assert!(refusals.iter().any(|words| drill.problem.contains(words)), "{}", drill.problem);
     let row =
         until_some(PATIENCE, "it is noted", async || Some(stage.row(&broken.id).await).filter(|row| row.refused)).await;
     let health = health().await;
     assert_eq!((health.last_good, &health.problem), (Some(own.at), &row.problem));
-    assert!(health.alarms() && row.problem.starts_with("It cannot be restored: "), "{}", row.problem);
+    assert!(health.alarms() && row.problem.starts_with("The snapshot cannot be restored: "), "{}", row.problem);
     stage.console.stop().await;
 }
 
@@ -188,7 +189,7 @@ async fn one_with_users_waits_for_a_login_and_is_not_fetched_again_before() {
     let own = gone_through(&stage, &stage.taken().await.id).await;
     let id = brought_with_users(&stage, &secured, &own).await.id;
     let stage = stage.again().await;
-    until(PATIENCE, "it was tried", async || stage.row(&id).await.problem.contains("users are switched on")).await;
+    until(PATIENCE, "it was tried", async || stage.row(&id).await.problem.contains("authentication is enabled")).await;
 
     // Whoever tries it writes that anew. They take turns: what the start began has ended before this drill.
     let mut tx = stage.store.begin().await.expect("a change");
@@ -231,7 +232,7 @@ async fn a_drill_that_was_cut_off_is_begun_anew_once_and_uploads_are_none_of_a_s
     let cut = running(&stage, 1, &own).await;
     let stage = stage.again().await;
     let told = ended(&stage, &cut.id).await;
-    assert!(told.cancelled && told.problem.contains("it was begun anew"), "{told:?}");
+    assert!(told.cancelled && told.problem.contains("the drill was restarted"), "{told:?}");
     let anew = drills(&stage).await.remove(0);
     assert!(anew.id != cut.id && anew.actor == "anna" && anew.snapshot == own.id, "{anew:?}");
     assert_eq!(ended(&stage, &anew.id).await.problem, "");
@@ -247,7 +248,7 @@ async fn a_drill_that_was_cut_off_is_begun_anew_once_and_uploads_are_none_of_a_s
     let second = running(&stage, 3, &brought).await;
     let many = drills(&stage).await.len();
     let stage = stage.again().await;
-    assert!(ended(&stage, &second.id).await.problem.ends_with("begin it again"));
+    assert!(ended(&stage, &second.id).await.problem.ends_with("run the drill again"));
     assert_eq!(drills(&stage).await.len(), many, "no other one was begun");
 
     nightly_drills(&stage).await;
@@ -277,7 +278,7 @@ async fn a_first_look_that_did_not_work_is_tried_again() {
         Some(stage.row(&begun.id).await).filter(|row| row.is_good() && !row.problem.is_empty())
     })
     .await;
-    assert!(row.problem.starts_with("What is in it could not be gone through") && !row.refused, "{}", row.problem);
+    assert!(row.problem.starts_with("The snapshot's content could not be verified") && !row.refused, "{}", row.problem);
     let health = stage.console.backups.backup_health(&stage.view().await).await.expect("health");
     assert_eq!((health.last_good, health.problem.as_str()), (Some(row.at), ""), "that says nothing about it");
     stage.console.stop().await;

@@ -83,7 +83,7 @@ async fn changes_that_were_compacted_before_they_were_heard_of_lead_to_a_new_lis
     members.close();
     cluster.member_mut(0).kill();
     until(PATIENCE, "the break is noticed", async || keeper.state().phase == IndexPhase::Behind).await;
-    assert!(keeper.state().why.contains("taken up again"), "{}", keeper.state().why);
+    assert!(keeper.state().why.contains("Reconnecting the watch"), "{}", keeper.state().why);
     let mut churn = Churn::start(cluster.client(1), 3);
     churn.reaches(150).await;
     churn.stop().await;
@@ -157,7 +157,7 @@ async fn a_user_who_may_not_list_all_keys_gets_no_index_and_is_told_why() {
     let material = Material { user: "reader".into(), password: "reads".into(), ..etcd.material() };
     let keeper = Keeper::start(Gate::to(vec![etcd.client(&material)]), roomy());
     until(PATIENCE, "it is off", async || keeper.state().phase == IndexPhase::Off).await;
-    assert!(keeper.state().why.contains("may not list all keys"), "{}", keeper.state().why);
+    assert!(keeper.state().why.contains("cannot list all keys"), "{}", keeper.state().why);
     assert!(keeper.read(|index| index.len()).is_none());
 }
 

@@ -108,7 +108,7 @@ async fn soak_an_old_majority_that_comes_back_while_a_rescue_waits_keeps_all_it_
     world.press(&operation, Choice::Proceed).await;
     world.rests(&operation, OperationState::Stuck).await;
     let why = world.state(&operation).await.2;
-    assert!(why.contains("undo this operation"), "{why}");
+    assert!(why.contains("Roll back this operation"), "{why}");
     assert_eq!((world.known.record().members.len(), world.known.tasks().len()), (3, 0), "nobody was given up");
     world.press(&operation, Choice::Undo).await;
     world.rests(&operation, OperationState::Unwound).await;

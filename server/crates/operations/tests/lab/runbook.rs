@@ -60,7 +60,7 @@ async fn a_lost_quorum_is_told_from_one_that_is_there_and_from_no_answer() {
     assert!(!went_on && said.contains("its members came back"), "{said}");
     world.lab.exec(&hosts[0], "mv /usr/bin/etcdctl /usr/bin/etcdctl.away").await;
     let (went_on, said) = run(&world, &plan).await;
-    assert!(!went_on && said.contains("gets no answer") && !said.contains("came back"), "{said}");
+    assert!(!went_on && said.contains("gets no response") && !said.contains("came back"), "{said}");
     world.lab.exec(&hosts[0], "mv /usr/bin/etcdctl.away /usr/bin/etcdctl").await;
     for host in &hosts[1..] {
         world.lab.exec(host, "systemctl stop etcd").await;

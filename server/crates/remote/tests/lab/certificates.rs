@@ -51,7 +51,7 @@ async fn a_certificate_that_does_not_hold_says_why() {
     for (names, validity, words) in [
         (host.address.as_str(), "-2h:-1h", "has expired"),
         (host.address.as_str(), "+1h:+2h", "is not valid yet"),
-        ("db1.corp", "-5m:+1h", "is not for"),
+        ("db1.corp", "-5m:+1h", "is not valid for"),
     ] {
         ca.certify(lab, host, names, validity).await;
         let why = refused(&stage, &target).await;

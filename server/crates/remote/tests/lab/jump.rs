@@ -107,7 +107,7 @@ async fn what_fails_is_said_of_the_host_where_it_failed() {
     stage.lab.exec(stage.leased(0), &close).await;
     stage.console.pool.forget(&jump.id).await;
     let said = until_said(&stage, behind(), "AllowTcpForwarding").await;
-    assert!(said.contains(&format!("{one}: no tunnel to {}:22", stage.address(1))), "{said}");
+    assert!(said.contains(&format!("{one}: cannot open a tunnel to {}:22", stage.address(1))), "{said}");
 }
 
 /// sshd reads its configuration anew a moment after it was told to.

@@ -85,5 +85,5 @@ async fn an_agent_opens_a_login_and_is_named_when_it_is_gone() {
     console.pool.forget(&target.id).await;
     let gone = console.pool.host(&target).await.err().expect("gone");
     assert!(matches!(gone, RemoteError::NoAgent { .. }), "{gone}");
-    assert!(gone.to_string().contains(&format!("no agent answers at {}", socket.display())), "{gone}");
+    assert!(gone.to_string().contains(&format!("cannot reach the SSH agent at {}", socket.display())), "{gone}");
 }

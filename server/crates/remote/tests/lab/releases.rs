@@ -42,10 +42,10 @@ async fn what_is_not_there_is_said() {
     let dir = tempfile::tempdir().expect("dir");
     let (missing, _) = fetch(MIRROR, Version::new(3, 9, 9), dir.path()).await;
     let missing = missing.expect_err("missing").to_string();
-    assert!(missing.contains("not found there") && missing.contains("v3.9.9"), "{missing}");
+    assert!(missing.contains("not found; check the version") && missing.contains("v3.9.9"), "{missing}");
     let (closed, _) = fetch("http://10.77.0.1:9", GUIDE, dir.path()).await;
     let closed = closed.expect_err("closed").to_string();
-    assert!(closed.contains("nothing answers"), "{closed}");
+    assert!(closed.contains("cannot connect"), "{closed}");
 }
 
 /// A server that gives `sums` and `archive`, the latter announced with `length` bytes.
@@ -72,11 +72,11 @@ async fn a_cut_download_and_a_wrong_archive_are_refused() {
     let sums = format!("{}  etcd-v3.5.16-linux-amd64.tar.gz\n", "0".repeat(64));
     let dir = tempfile::tempdir().expect("dir");
     let cut = fetch(&serve(sums.clone(), b"half", 8).await, GUIDE, dir.path()).await.0.expect_err("cut").to_string();
-    assert!(cut.contains("cut off"), "{cut}");
+    assert!(cut.contains("was interrupted"), "{cut}");
     let wrong = fetch(&serve(sums.clone(), b"wrong", 5).await, GUIDE, dir.path()).await.0.expect_err("wrong");
     assert!(matches!(&wrong, RemoteError::Checksum { expected, .. } if expected.starts_with("000")), "{wrong}");
     let other = fetch(&serve("nothing\n".into(), b"", 0).await, GUIDE, dir.path()).await.0.expect_err("no sum");
-    assert!(other.to_string().contains("it lists no"), "{other}");
+    assert!(other.to_string().contains("is not listed"), "{other}");
     let whole =
         fs::read_dir(dir.path()).expect("dir").flatten().filter(|e| e.path().extension().is_some_and(|x| x == "gz"));
     assert_eq!(whole.count(), 0);

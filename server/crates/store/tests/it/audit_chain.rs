@@ -48,7 +48,7 @@ async fn a_trail_is_whole_while_it_grows_and_its_head_is_an_anchor() {
     tx.commit().await.unwrap();
     let verdict = f.store.verify_audit(Some(head.parse().unwrap())).await.unwrap();
     assert!(verdict.is_whole() && verdict.rows == 4105, "{}", verdict.text);
-    assert!(verdict.text.ends_with("the anchor is row 5"), "{}", verdict.text);
+    assert!(verdict.text.ends_with("the anchor is entry 5"), "{}", verdict.text);
     assert_eq!(verdict.head, f.store.audit_head().await.unwrap().unwrap().1);
     assert_eq!(found(&Fixture::new().await.store, None).await.0, AuditFinding::Whole, "an empty one");
 }
@@ -139,7 +139,7 @@ async fn rows_of_older_releases_are_chained_once_and_that_is_said() {
     store.chain_older_audit(Timestamp(8)).await.unwrap();
     let newest = &store.audit_page(None, 2).await.unwrap();
     assert_eq!((newest[0].seq, newest[0].action.as_str(), newest[0].at), (2501, "audit.chain", Timestamp(7)));
-    assert_eq!((newest[0].object.as_str(), newest[1].seq), ("rows up to 2500", 2500));
+    assert_eq!((newest[0].object.as_str(), newest[1].seq), ("entries up to 2500", 2500));
     assert!(store.verify_audit(None).await.unwrap().is_whole());
     store.close().await;
     open(dir.path()).await;

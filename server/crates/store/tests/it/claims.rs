@@ -148,7 +148,7 @@ async fn what_is_about_the_console_itself_is_one_of_its_kind() {
     f.accept(&about_it("other", "another")).await;
     let mut tx = f.store.begin().await.unwrap();
     let second = claimed(tx.insert_operation(&about_it("two", "rotate")).await);
-    assert_eq!(second, (operation_id("one").to_string(), "the same work".into()));
+    assert_eq!(second, (operation_id("one").to_string(), "this kind of operation".into()));
     for kind in [LogKind::Started, LogKind::Failed, LogKind::HandedOver] {
         tx.append_log(&operation_id("one"), 0, kind, "", Timestamp(10)).await.unwrap();
     }

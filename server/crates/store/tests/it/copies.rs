@@ -146,8 +146,8 @@ async fn what_is_wrong_with_a_copy_is_said_and_nothing_is_written() {
     let mut flipped = good.clone();
     flipped[good.len() / 2] ^= 1;
     assert!(refused(&flipped).await.to_string().contains("SHA-256"));
-    assert!(refused(&good[..good.len() - 4096]).await.to_string().contains("cut off"));
-    assert!(refused(b"").await.to_string().contains("no database"));
+    assert!(refused(&good[..good.len() - 4096]).await.to_string().contains("truncated"));
+    assert!(refused(b"").await.to_string().contains("not a database"));
 
     let strange = tempfile::tempdir().unwrap();
     MasterKey::load_or_create(strange.path(), None).unwrap();
@@ -181,7 +181,7 @@ async fn a_copy_of_a_later_release_and_the_database_of_something_else_are_refuse
          VALUES (9999, 'later', TRUE, x'00', 0)";
     assert!(said(later).await.contains("later release"));
     let strange = said("ALTER TABLE master_key_check RENAME TO something").await;
-    assert!(strange.contains("something else"), "{strange}");
+    assert!(strange.contains("not a Quorate database"), "{strange}");
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ async fn an_authority_stays_while_a_host_is_trusted_by_it() {
     assert!(matches!(tx.insert_host_ca(&again).await, Err(StoreError::Conflict { field: "name", .. })));
     tx.set_host_trust(&host, &Trust::Trusted { keys: vec![key("a")], ca: Some(id.clone()) }).await.unwrap();
     let refused = tx.delete_host_ca(&id).await.unwrap_err();
-    assert!(refused.to_string().contains("lab1 is trusted by"), "{refused}");
+    assert!(refused.to_string().contains("lab1 is trusted through"), "{refused}");
     tx.commit().await.unwrap();
     assert_eq!(
         (fixture.store.host_cas().await.unwrap(), fixture.store.host_ca(&id).await.unwrap()),

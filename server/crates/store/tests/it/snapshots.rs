@@ -94,7 +94,7 @@ async fn one_of_a_cluster_is_taken_at_a_time_and_moves_once() {
     tx.insert_snapshot(&snapshot(1)).await.unwrap();
     let second = tx.insert_snapshot(&snapshot(2)).await;
     assert!(
-        matches!(&second, Err(StoreError::Conflict { field: "", what }) if what.contains("being taken")),
+        matches!(&second, Err(StoreError::Conflict { field: "", what }) if what.contains("already in progress")),
         "{second:?}"
     );
     let known = Snapshot {

@@ -47,14 +47,14 @@ async fn snapshots_are_proven_by_what_etcd_wrote() {
     flipped[half] ^= 1;
     let page = half / 4096 * 4096;
     for (what, shape, damaged, told) in [
-        ("empty", Shape::Snapshot, &bytes[..0], "it is empty"),
-        ("flipped", Shape::Snapshot, &flipped[..], "not those that etcd wrote"),
-        ("flipped, brought", Shape::Database, &flipped[..], "not those that etcd wrote"),
-        ("cut", Shape::Snapshot, &bytes[..half + 7], "its end is missing"),
-        ("cut at a page", Shape::Database, &bytes[..page], "its end is missing"),
-        ("copy cut at a page", Shape::Database, &copied[..page], "its end is missing"),
-        ("without digest", Shape::Snapshot, &bytes[..bytes.len() - 32], "SHA-256 at its end is missing"),
-        ("other", Shape::Database, b"PK\x03\x04", "no etcd database"),
+        ("empty", Shape::Snapshot, &bytes[..0], "the file is empty"),
+        ("flipped", Shape::Snapshot, &flipped[..], "the checksum that etcd appended"),
+        ("flipped, brought", Shape::Database, &flipped[..], "the checksum that etcd appended"),
+        ("cut", Shape::Snapshot, &bytes[..half + 7], "the file is truncated: "),
+        ("cut at a page", Shape::Database, &bytes[..page], "the file is truncated: "),
+        ("copy cut at a page", Shape::Database, &copied[..page], "the file is truncated: "),
+        ("without digest", Shape::Snapshot, &bytes[..bytes.len() - 32], "trailing SHA-256 checksum is missing"),
+        ("other", Shape::Database, b"PK\x03\x04", "not an etcd database"),
     ] {
         let error = put(&vault, shape, damaged).await.unwrap_err();
         assert!(matches!(error, VaultError::Corrupt { .. }) && error.to_string().contains(told), "{what}: {error}");

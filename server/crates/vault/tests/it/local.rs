@@ -131,7 +131,7 @@ async fn what_became_another_in_the_vault_is_found_and_never_fetched() {
         vault.fetch(NAME, &written.sha256, &to).await.unwrap_err(),
         vault.verify(NAME, &written.sha256).await.unwrap_err(),
     ] {
-        assert!(error.to_string().contains("not those that were put into the vault"), "{error}");
+        assert!(error.to_string().contains("the file changed after it was stored"), "{error}");
     }
     assert_eq!(files(dir.path()), [NAME]);
 }

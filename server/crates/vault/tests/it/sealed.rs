@@ -59,10 +59,10 @@ async fn damage_of_what_is_encrypted_is_told() {
     let mut flipped = whole.clone();
     flipped[200_000] ^= 1;
     for (damaged, told) in [
-        (&whole[..150_000], "its end cut off"),
-        (&whole[..0], "its end is missing"),
-        (&flipped[..], "its bytes were changed"),
-        (&[b"hello\n".as_slice(), &whole].concat()[..], "its head is not"),
+        (&whole[..150_000], "truncated after encryption"),
+        (&whole[..0], "truncated and cannot be decrypted"),
+        (&flipped[..], "the file was modified"),
+        (&[b"hello\n".as_slice(), &whole].concat()[..], "no valid age header"),
     ] {
         std::fs::write(&path, damaged).unwrap();
         let error = vault.verify(NAME, &written.sha256).await.unwrap_err();
