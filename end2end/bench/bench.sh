@@ -5,7 +5,7 @@ set -euo pipefail
 OWNER="the benchmarks of $TOP"; export LAB_OWNER=$OWNER
 names=()
 for file in end2end/bench/*.mjs; do names+=("$(basename "$file" .mjs)"); done
-[[ -z ${1:-} ]] || { [[ " ${names[*]} " = *" $1 "* ]] || die "no benchmark '$1'; there are: ${names[*]}"; names=("$1"); }
+[[ -z ${1:-} ]] || { [[ " ${names[*]} " = *" $1 "* ]] || die "unknown benchmark '$1'; available: ${names[*]}"; names=("$1"); }
 
 need_root "make bench" ""
 only_one "bench"
@@ -15,7 +15,7 @@ end2end/setup/tools.sh node-modules
 end2end/setup/build.sh bench
 # What downloads of snapshots are measured against; the service that comes with it is not wanted.
 if [[ " ${names[*]} " = *" snapshots "* && ! -x /usr/sbin/nginx ]] && ! have nginx; then
-  (apt_install nginx-light) || say "without nginx, Python's server stands in for it"
+  (apt_install nginx-light) || say "nginx is not available; using Python's HTTP server as the baseline"
   as_root systemctl disable --now nginx &>/dev/null || true
 fi
 mkdir -p target/bench

@@ -121,7 +121,7 @@ const leaders = (api, cluster, changes) => async (n) => {
   return [`"id":"${cluster}","leader":"${id}"`, async () => {
     const body = JSON.stringify({ targetID: BigInt(`0x${id}`).toString() });
     const answer = await fetch(`${members[at].client_urls[0]}/v3/maintenance/transfer-leadership`, { method: "POST", body });
-    if (!answer.ok) throw new Error(`the leader was not moved: ${answer.status} ${await answer.text()}`);
+    if (!answer.ok) throw new Error(`leadership transfer failed: ${answer.status} ${await answer.text()}`);
   }];
 };
 
@@ -141,7 +141,7 @@ async function whileGuessed(status, next, work) {
   const guesses = Promise.all([1, 2, 3, 4].map(async () => {
     while (guessing) {
       const answered = await next();
-      if (answered !== status) throw new Error(`a guess was answered ${answered} instead of ${status}`);
+      if (answered !== status) throw new Error(`a wrong password returned status ${answered}, expected ${status}`);
     }
   }));
   const [result] = await Promise.all([work().finally(() => (guessing = false)), guesses]);
@@ -161,9 +161,9 @@ async function loginsUnderGuesses(url, login, tries) {
     return median(took);
   };
   const baseline = await logins();
-  const row = (name, value, ratio_goal) => ({ name, unit: "ms", value, samples: tries, baseline_name: "nobody guesses", baseline, ratio_goal });
+  const row = (name, value, ratio_goal) => ({ name, unit: "ms", value, samples: tries, baseline_name: "undisturbed login", baseline, ratio_goal });
   // Pauses grow with each guess that is looked at: after eight, one outlasts the logins.
-  for (let n = 0; n < 8; n += 1) await until("a guess that is looked at", 120, async () => (await guess(url, here, "throttled")) === 401);
+  for (let n = 0; n < 8; n += 1) await until("an unthrottled login attempt", 120, async () => (await guess(url, here, "throttled")) === 401);
   const throttled = await whileGuessed(429, () => pause(20).then(() => guess(url, here, "throttled")), logins);
   // New names are not throttled: each costs a hash, as fast as answers come.
   let names = 0;
@@ -171,9 +171,9 @@ async function loginsUnderGuesses(url, login, tries) {
   return [
     row("login, another name throttled", throttled, 1.2),
     // Two hashes at a time share the machine's memory.
-    row("login, a flood from elsewhere", await flooded(elsewhere), 2),
+    row("login, flood from another address", await flooded(elsewhere), 2),
     // Each of the four has one turn before it.
-    row("login, a flood from its address", await flooded(here), 6),
+    row("login, flood from the same address", await flooded(here), 6),
   ];
 }
 
@@ -188,7 +188,7 @@ async function load(url, cookie, seconds) {
   }
   const times = await Promise.all(running);
   const failed = times.filter((time) => time instanceof Error);
-  if (failed.length > 0) throw new Error(`${failed.length} of ${times.length} pages did not come: ${failed[0].message}`);
+  if (failed.length > 0) throw new Error(`${failed.length} of ${times.length} page requests failed: ${failed[0].message}`);
   return times;
 }
 
@@ -226,7 +226,7 @@ try {
   const watchedMemory = rss(pid);
 
   for (const { pid } of etcd.members) process.kill(pid, "SIGSTOP");
-  await all("all clusters silent", (view) => view.tolerance.healthy === 0);
+  await all("all clusters unresponsive", (view) => view.tolerance.healthy === 0);
   // The kernel takes connections for a stopped member until its backlog is full. Only then is it as silent as a host without power, where
   // each try holds a descriptor for three seconds.
   await pause(45_000);
@@ -241,23 +241,23 @@ try {
   const logins = await loginsUnderGuesses(server.url, login, 15);
   const many = `${CLUSTERS} clusters`;
   rows = [
-    { name: `idle, ${many}`, unit: "% core", value: idle, goal: 10 },
+    { name: `idle CPU, ${many}`, unit: "% core", value: idle, goal: 10 },
     { name: `idle memory, ${many}`, unit: "MB", value: idleMemory, goal: 200 },
     { name: `page p95, ${BROWSERS} browsers`, unit: "ms", value: quantile(times, 0.95), goal: 50, samples: times.length },
     { name: "page median", unit: "ms", value: median(times), samples: times.length },
-    { name: `an event, p95 of ${BROWSERS} browsers`, unit: "ms", value: quantile(late, 0.95), goal: 1000, samples: late.length },
-    { name: `a new leader, p95 of ${BROWSERS} browsers`, unit: "ms", value: quantile(led, 0.95), goal: 1000, samples: led.length },
-    { name: `watched by ${BROWSERS} browsers`, unit: "% core", value: watched, goal: 50 },
-    { name: "watched memory", unit: "MB", value: watchedMemory, goal: 200 },
-    { name: "told to all browsers", unit: "MB/s", value: told, goal: 1 },
+    { name: `event delivery p95, ${BROWSERS} browsers`, unit: "ms", value: quantile(late, 0.95), goal: 1000, samples: late.length },
+    { name: `leader change p95, ${BROWSERS} browsers`, unit: "ms", value: quantile(led, 0.95), goal: 1000, samples: led.length },
+    { name: `CPU, ${BROWSERS} browsers`, unit: "% core", value: watched, goal: 50 },
+    { name: "memory with browsers", unit: "MB", value: watchedMemory, goal: 200 },
+    { name: "event traffic, all browsers", unit: "MB/s", value: told, goal: 1 },
     ...logins,
-    { name: "all silent: page p95", unit: "ms", value: quantile(silentTimes, 0.95), goal: 50, samples: silentTimes.length },
-    { name: "all silent", unit: "% core", value: silent },
-    { name: "all silent: memory", unit: "MB", value: silentMemory, goal: 200 },
-    { name: "all silent: memory grown", unit: "MB", value: Math.max(0, silentMemory - before), goal: 20 },
-    { name: "all silent: descriptors a member", unit: "", value: left / (CLUSTERS * MEMBERS), goal: 3 },
-    { name: "all silent: descriptors grown", unit: "", value: Math.max(0, left - opened), goal: 100 },
-    { name: "all silent: until all are back", unit: "s", value: recovery, goal: 10 },
+    { name: "unresponsive: page p95", unit: "ms", value: quantile(silentTimes, 0.95), goal: 50, samples: silentTimes.length },
+    { name: "unresponsive: CPU", unit: "% core", value: silent },
+    { name: "unresponsive: memory", unit: "MB", value: silentMemory, goal: 200 },
+    { name: "unresponsive: memory growth", unit: "MB", value: Math.max(0, silentMemory - before), goal: 20 },
+    { name: "unresponsive: file descriptors per member", unit: "", value: left / (CLUSTERS * MEMBERS), goal: 3 },
+    { name: "unresponsive: file descriptor growth", unit: "", value: Math.max(0, left - opened), goal: 100 },
+    { name: "unresponsive: recovery time", unit: "s", value: recovery, goal: 10 },
   ];
 } finally {
   // One that is stopped ends only once it goes on.

@@ -104,7 +104,7 @@ async function withoutIndex(site, etcd, home) {
   for (let round = 0; round < ROUNDS; round += 1) {
     await fresh(site, async ({ api, keys }) => {
       const { took, answer } = await timed(api, "GET", `${keys}?limit=1000`);
-      if (answer.source !== "etcd") throw new Error("the first page came from an index");
+      if (answer.source !== "etcd") throw new Error("the first page was served from the index, expected etcd");
       ours.push(took);
     });
     const begun = performance.now();
@@ -148,7 +148,7 @@ async function reading({ api, keys }, count) {
   const folders = Math.ceil(count / 1000);
   const page = await samples(100, async () => {
     const { took, answer } = await timed(api, "GET", `${keys}?limit=1000`);
-    if (answer.source !== "index") throw new Error("a page came from etcd");
+    if (answer.source !== "index") throw new Error("a page was served from etcd, expected the index");
     return took;
   });
   const folder = await samples(200, async (n) => {
@@ -162,7 +162,7 @@ async function reading({ api, keys }, count) {
     for (let after = null; ;) {
       const { answer } = await timed(api, "POST", `${keys}/search`, { pattern, after });
       if (answer.hits.length > 0) return performance.now() - begun;
-      if (!answer.next) throw new Error(`nothing was found of ${pattern}`);
+      if (!answer.next) throw new Error(`no key matches ${pattern}`);
       after = answer.next;
     }
   });
@@ -201,8 +201,8 @@ async function following({ api, keys }, etcd) {
   const written = await tool("put", etcd.client, 200, 10, 10);
   const done = performance.now();
   const rate = written.changes / written.seconds;
-  if (rate < 1900) throw new Error(`etcd took ${rate.toFixed(0)} changes a second only`);
-  await until("the index follows", 60, async () => Number((await api.get(`${keys}/index`)).revision) >= written.revision, 5);
+  if (rate < 1900) throw new Error(`etcd accepted only ${rate.toFixed(0)} changes per second`);
+  await until("the index to catch up", 60, async () => Number((await api.get(`${keys}/index`)).revision) >= written.revision, 5);
   return performance.now() - done;
 }
 
@@ -230,7 +230,7 @@ async function writersOfThree(count) {
       const seconds = await fresh(site, (console_) => built(console_, count));
       const asked = (await Promise.all(etcd.members.map(ranges))).map((all, n) => all - before[n]);
       const most = asked.indexOf(Math.max(...asked));
-      if (etcd.members[most].client === etcd.client) throw new Error("the leader was asked for keys");
+      if (etcd.members[most].client === etcd.client) throw new Error("the index was built from the leader, expected a follower");
       etcd.members.forEach(({ pid }, n) => pin(pid, n === most ? 1 : 0));
       // The writer, which this process starts, is no neighbour of the console either.
       pin(process.pid, 0);
@@ -283,30 +283,30 @@ async function measure(count, home) {
           baseline_name: "etcdctl get --prefix --keys-only --limit 1000", baseline: median(theirs), ratio_goal: 1.3,
         },
         {
-          name: name("index built"), unit: "s", value: median(builds), samples: builds.length,
+          name: name("index build"), unit: "s", value: median(builds), samples: builds.length,
           // Where a bare listing takes less than a page may, what is asked is that, and not what beginning costs in multiples of it.
-          ...(bare < 0.025 ? { goal: 0.05 } : { baseline_name: "a bare client's listing", baseline: bare, ratio_goal: 2 }),
+          ...(bare < 0.025 ? { goal: 0.05 } : { baseline_name: "listing by a minimal client", baseline: bare, ratio_goal: 2 }),
         },
-        { name: name("memory of the index"), unit: "MB", value: rest.grew, goal: 150 },
-        { name: name("memory while built, peak"), unit: "MB", value: rest.peak, goal: 150 },
+        { name: name("index memory"), unit: "MB", value: rest.grew, goal: 150 },
+        { name: name("peak memory during index build"), unit: "MB", value: rest.peak, goal: 150 },
         // Go lets a heap double between two collections, and whoever lists a million keys first makes etcd use that room: less than half of
         // it is what is asked for.
         {
-          name: name("memory of etcd after it"), unit: "MB", value: etcdAfter, baseline_name: "memory of etcd before", baseline: etcdRss,
+          name: name("etcd memory after index build"), unit: "MB", value: etcdAfter, baseline_name: "etcd memory before index build", baseline: etcdRss,
           ratio_goal: 1.5,
         },
         // Told, and without a goal, because no client can meet one: etcd 3.5 counts all keys of a range before it tells the first of them,
         // under the lock of its writers, so that the first page of any listing (etcdctl's, too) stops the writers of a cluster of one member
         // for as long as that takes. With more members a follower is asked, and the leader's writers go on: that row has the issue's goal.
-        { name: name("put p99 while built, one member"), unit: "ms", value: puts.during, baseline_name: "put p99 before", baseline: puts.before },
-        { name: name("put p99 while built, three members"), unit: "ms", value: trio.during, baseline_name: "put p99 before", baseline: trio.before, ratio_goal: 2 },
-        { name: name("the same, against a busy member"), unit: "ms", value: trio.during, baseline_name: "put p99 before, that member as busy", baseline: trio.busy, ratio_goal: 2 },
+        { name: name("put p99 during index build, one member"), unit: "ms", value: puts.during, baseline_name: "put p99 before", baseline: puts.before },
+        { name: name("put p99 during index build, three members"), unit: "ms", value: trio.during, baseline_name: "put p99 before", baseline: trio.before, ratio_goal: 2 },
+        { name: name("put p99 during index build, busy baseline"), unit: "ms", value: trio.during, baseline_name: "put p99 before, with CPU load on that member", baseline: trio.busy, ratio_goal: 2 },
         { name: name("open a folder, p95"), unit: "ms", value: quantile(rest.read.folder, 0.95), goal: 50, samples: rest.read.folder.length },
         { name: name("search to first result, p95"), unit: "ms", value: quantile(rest.read.search, 0.95), goal: 100, samples: rest.read.search.length },
         { name: name("longest task while scrolling"), unit: "ms", value: rest.scrolled.longest, goal: 50, samples: rest.scrolled.tasks },
-        { name: name("most of the processor in one"), unit: "ms", value: rest.scrolled.processor, samples: rest.scrolled.tasks },
-        { name: name("behind 2,000 changes/s"), unit: "ms", value: rest.lag, goal: 200 },
-        { name: name("etcd's CPU for an idle index"), unit: "%", value: Math.max(0, rest.kept), goal: 1 },
+        { name: name("highest CPU time of a scrolling task"), unit: "ms", value: rest.scrolled.processor, samples: rest.scrolled.tasks },
+        { name: name("index lag at 2,000 changes/s"), unit: "ms", value: rest.lag, goal: 200 },
+        { name: name("etcd CPU for an idle index"), unit: "%", value: Math.max(0, rest.kept), goal: 1 },
       ];
     });
   } finally {

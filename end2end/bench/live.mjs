@@ -55,7 +55,7 @@ const delays = await withConsole(NUMBERS, async ({ server, api, login, hosts }) 
     await labAsync(["exec", number, "systemctl", "kill", "-s", "KILL", "etcd"]);
     const [at, shown] = await Promise.all([elected, event]);
     found.push(Math.max(0, shown - at));
-    await until("the killed member is back", 60, () => leaderAt(number));
+    await until("the killed member to restart", 60, () => leaderAt(number));
   }
   stop.abort();
   return found;

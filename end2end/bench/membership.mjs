@@ -77,19 +77,19 @@ for (let round = 1; round <= ROUNDS; round += 1) {
   hand.remove.push(script("members-by-hand.sh", "remove", String(NEW), STAY.join(" ")));
   hand.restart.push(script("members-by-hand.sh", "restart", STAY.join(" ")));
   const last = (list) => list.at(-1).took?.toFixed(2) ?? list.at(-1).toFixed(2);
-  console.log(`membership: round ${round} of ${ROUNDS}: add ${last(ours.add)} s (by hand ${last(hand.add)}), remove ${last(ours.remove)} s (${last(hand.remove)}), restart ${last(ours.restart)} s (${last(hand.restart)})`);
+  console.log(`membership: round ${round} of ${ROUNDS}: add ${last(ours.add)} s (script ${last(hand.add)}), remove ${last(ours.remove)} s (${last(hand.remove)}), restart ${last(ours.restart)} s (${last(hand.restart)})`);
 }
 const speed = (name, what) => ({
   name, unit: "s", value: median(ours[what].map((one) => one.took)), samples: ROUNDS,
-  baseline_name: "by shell", baseline: median(hand[what]), ratio_goal: 1.5,
+  baseline_name: "shell script", baseline: median(hand[what]), ratio_goal: 1.5,
 });
 const gap = (name, what, goal) => ({ name, unit: "ms", value: median(ours[what].map((one) => one.gap)), samples: ROUNDS, goal });
 report("membership", [
   speed("add a member", "add"),
   speed("remove a follower", "remove"),
   speed("rolling restart of 3", "restart"),
-  gap("longest gap: add", "add", 200),
-  gap("longest gap: remove a follower", "remove", 200),
-  gap("longest gap: move the leader", "lead", 500),
-  gap("longest gap: rolling restart", "restart", null),
+  gap("longest write gap: add", "add", 200),
+  gap("longest write gap: remove a follower", "remove", 200),
+  gap("longest write gap: transfer leadership", "lead", 500),
+  gap("longest write gap: rolling restart", "restart", null),
 ]);

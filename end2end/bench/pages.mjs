@@ -51,7 +51,7 @@ const packed = (files) => files.reduce((sum, file) => sum + statSync(`${PKG}${fi
 async function firstLoad(url, cookie) {
   const html = await (await fetch(url, { headers: { cookie, accept: "text/html" } })).text();
   const files = new Set([...html.matchAll(/href="\/pkg\/([^"]+\.wasm)"/g)].map(([, file]) => file));
-  if (!files.has("quorate.wasm")) throw new Error(`${url} does not name its wasm`);
+  if (!files.has("quorate.wasm")) throw new Error(`${url} does not reference quorate.wasm`);
   return packed([...files]);
 }
 

@@ -71,9 +71,9 @@ async function taken(api, cluster) {
 /** Waits until somebody has gone through what is in a snapshot; nothing else is measured meanwhile. */
 async function checked(api, id) {
   const begun = performance.now();
-  await until("the content check", 600, async () => {
+  await until("snapshot verification", 600, async () => {
     const row = await api.get(`/snapshots/${id}`);
-    if (row.problem) throw new Error(`the content check: ${row.problem}`);
+    if (row.problem) throw new Error(`snapshot verification failed: ${row.problem}`);
     return row.content;
   }, 50);
   return (performance.now() - begun) / 1000;
@@ -124,8 +124,8 @@ async function onLoopback() {
 
 /** Memory in a row with the same goal twice: above the console that had taken no snapshot yet, and above what it had right before each. */
 const memory = (name, idle, peaks, grew) => [
-  { name: `memory while it is ${name}`, unit: "MiB", value: Math.max(...peaks) - idle, samples: peaks.length, goal: 64 },
-  { name: "the same above right before", unit: "MiB", value: Math.max(...grew), samples: grew.length, goal: 64 },
+  { name: `memory above idle during ${name}`, unit: "MiB", value: Math.max(...peaks) - idle, samples: peaks.length, goal: 64 },
+  { name: `memory growth per ${name}`, unit: "MiB", value: Math.max(...grew), samples: grew.length, goal: 64 },
 ];
 
 async function saving({ api, etcd, dataDir, id, pid, idle, first }) {
@@ -149,8 +149,8 @@ async function saving({ api, etcd, dataDir, id, pid, idle, first }) {
   return [
     // A throughput of at least 0.95 is a time of at most 1 / 0.95.
     { name: `snapshot of ${size.toFixed(0)} MiB`, unit: "s", value: median(ours), samples: ROUNDS, baseline_name: "etcdctl snapshot save", baseline: median(theirs), ratio_goal: 1 / 0.95 },
-    ...memory("taken", idle, peaks, grew),
-    { name: "content check after it (niced)", unit: "s", value: median(checks), samples: ROUNDS },
+    ...memory("snapshot", idle, peaks, grew),
+    { name: "snapshot verification (low priority)", unit: "s", value: median(checks), samples: ROUNDS },
   ];
 }
 
@@ -162,7 +162,7 @@ async function downloading({ api, dataDir, token, pid, idle }, row) {
     for (let round = 1; round <= DOWNLOADS; round += 1) {
       const one = await grown(pid, () => read(url, { authorization: `Bearer ${token}` }));
       const other = await read(`${files.url}/${row.name}`);
-      if (one.result.bytes !== other.bytes || other.bytes !== statSync(`${folder}/${row.name}`).size) throw new Error("a download was not whole");
+      if (one.result.bytes !== other.bytes || other.bytes !== statSync(`${folder}/${row.name}`).size) throw new Error("a download was incomplete");
       ours.push(one.result.seconds);
       theirs.push(other.seconds);
       peaks.push(one.peak);
@@ -172,8 +172,8 @@ async function downloading({ api, dataDir, token, pid, idle }, row) {
     await files.stop();
   }
   return [
-    { name: "download of it", unit: "s", value: median(ours), samples: DOWNLOADS, baseline_name: files.name, baseline: median(theirs), ratio_goal: 1 / 0.9 },
-    ...memory("downloaded", idle, peaks, grew),
+    { name: "snapshot download", unit: "s", value: median(ours), samples: DOWNLOADS, baseline_name: files.name, baseline: median(theirs), ratio_goal: 1 / 0.9 },
+    ...memory("download", idle, peaks, grew),
   ];
 }
 
@@ -227,11 +227,11 @@ async function restoring() {
       run("curl", ["-fsS", "-o", file, "-H", `authorization: Bearer ${api.token}`, `${api.url}/api/v1/snapshots/${row.id}/file`]);
       hand.push(byHand("restore-by-hand.sh", file, `by-hand-${round}`, BUMP, keys, HOSTS.join(" ")));
     }).finally(() => rmSync(file, { force: true }));
-    console.log(`snapshots: restore ${round} of ${ROUNDS}: console ${ours.at(-1).toFixed(2)} s to verified, by hand ${hand.at(-1).toFixed(2)} s`);
+    console.log(`snapshots: restore ${round} of ${ROUNDS}: console ${ours.at(-1).toFixed(2)} s until verified, script ${hand.at(-1).toFixed(2)} s`);
   }
   return [
-    { name: `restore of ${RESTORE_MB} MiB to verified`, unit: "s", value: median(ours), samples: ROUNDS, baseline_name: "by shell", baseline: median(hand), ratio_goal: 1.5 },
-    { name: "the same until clients are let in", unit: "s", value: median(whole), samples: ROUNDS },
+    { name: `restore of ${RESTORE_MB} MiB until verified`, unit: "s", value: median(ours), samples: ROUNDS, baseline_name: "shell script", baseline: median(hand), ratio_goal: 1.5 },
+    { name: "restore until open to clients", unit: "s", value: median(whole), samples: ROUNDS },
   ];
 }
 
@@ -252,7 +252,7 @@ async function rescuing() {
         await labAsync(["start", ...lost]);
       }
     });
-    console.log(`snapshots: rescue ${round} of ${ROUNDS}: ${took.at(-1).toFixed(2)} s`);
+    console.log(`snapshots: quorum recovery ${round} of ${ROUNDS}: ${took.at(-1).toFixed(2)} s`);
   }
   return [{ name: `recovery of ${RESTORE_MB} MiB from 1 of 3, plan request to open`, unit: "s", value: median(took), samples: ROUNDS, goal: 15 }];
 }

@@ -14,7 +14,7 @@ export type Client = ReturnType<typeof connect>;
 export async function hostThereAndGone(client: Client, target: string, name: string): Promise<string[]> {
   const added = await addHosts({ client, body: { hosts: [{ target, name }] }, throwOnError: true });
   const [first] = added.data;
-  if (!first) throw new Error("nothing was added");
+  if (!first) throw new Error("no host was added");
   const path = { id: first.id };
   const listed = await listHosts({ client, throwOnError: true });
   const one = await getHost({ client, path, throwOnError: true });
@@ -32,7 +32,7 @@ export async function refusedPlan(client: Client): Promise<ProblemBody | undefin
 export async function firstCluster(client: Client): Promise<ClusterView> {
   const { data: clusters } = await listClusters({ client, throwOnError: true });
   const [first] = clusters;
-  if (!first) throw new Error("there is no cluster");
+  if (!first) throw new Error("no cluster found");
   return (await getCluster({ client, path: { id: first.id }, throwOnError: true })).data;
 }
 
@@ -40,12 +40,12 @@ export async function firstCluster(client: Client): Promise<ClusterView> {
 export async function moveLeader(client: Client, cluster: ClusterView): Promise<OperationState> {
   const { data: members } = await listClusterMembers({ client, path: { id: cluster.id }, throwOnError: true });
   const to = members.find((member) => member.id !== cluster.leader);
-  if (!to) throw new Error("nobody else could lead");
+  if (!to) throw new Error("no other member can become the leader");
   const kind = "move_leader";
   const plan = await makePlan({ client, body: { kind, params: { cluster: cluster.id, member: to.id } }, throwOnError: true });
   const { params, digest } = plan.data;
   const started = await startOperation({ client, body: { kind, params, digest }, throwOnError: true });
-  if (started.data.outcome !== "started") throw new Error("the facts moved since the plan was made");
+  if (started.data.outcome !== "started") throw new Error("the plan has changed since it was created");
   for (;;) {
     const { data: operation } = await getOperation({ client, path: { id: started.data.operation }, throwOnError: true });
     const { state } = operation.summary;

@@ -17,35 +17,38 @@ CG=$LAB/cg CACHE=$LAB/cache HOSTS=$LAB/hosts
 usage() {
   cat <<END
 usage: lab.sh COMMAND                      (I, J: host numbers 1..$MAX; host I is lab<I>, $NET.1<I>)
-  check              name everything that is missing for a lab on this machine, in one message
-  setup              packages, base file system, etcd tarballs (done once; 'up' calls it)
-  mirror             only the etcd tarballs (needs no root when LAB_DIR is writable; for tests without hosts)
-  up [--take] N      create and boot the hosts 1..N that are not there yet; boot those that are off
-                     refused while somebody else's lab is up; --take removes that lab first
-  down [--take]      power everything off, delete the hosts (the cache stays); refused for somebody else's lab without --take
-  purge              the same, whoever has it, and the cache is dropped too
-  status             one line per host              owner    who has the lab (nothing: nobody)
+  check              list the requirements that this machine does not meet
+  setup              install packages, build the base image and fetch etcd (once; 'up' runs it)
+  mirror             fetch only the etcd tarballs, for tests without hosts (no root needed if LAB_DIR is writable)
+  up [--take] N      create the missing hosts among 1..N and boot those that are off
+                     fails if the lab has another owner; --take removes that lab first
+  down [--take]      delete all hosts and keep the cache; needs --take if the lab has another owner
+  purge              delete all hosts and the cache, regardless of the owner
+  status             print the state of each host
+  owner              print the lab's owner, if any
   ssh I [CMD..]      run CMD on host I (LAB_USER=root by default; ops: sudo without password)
-  exec I CMD..       run CMD on host I without ssh (works when its network is cut)
-  kill I..           power cut            start I..   boot again (same disk)      wipe I..  reinstall: new disk, new host keys
-  pause I / resume I freeze the whole host (hung machine) / let it go on
-  partition I [J..]  host I and hosts J (default: all others) lose each other's packets silently; this machine still reaches I
-  unplug I           pull host I's network cable: nobody reaches it
-  slow I MS [LOSS%]  +MS milliseconds each way (so RTT +2*MS), optional packet loss
+  exec I CMD..       run CMD on host I without ssh (works without a network)
+  kill I..           power off immediately
+  start I..          boot with the existing disk
+  wipe I..           reinstall with a new disk and new host keys
+  pause I / resume I freeze or unfreeze all processes of host I
+  partition I [J..]  drop packets between host I and hosts J (default: all others); this machine still reaches I
+  unplug I           disconnect host I from the network
+  slow I MS [LOSS%]  add MS milliseconds of latency in each direction, and optional packet loss
   slowdisk I IOPS    limit write operations per second (0: no limit)
-  ports I N          host I takes logins on the N ports from 3001 on, too: N hosts for the price of one
+  ports I N          also accept SSH logins on N ports starting at 3001, to simulate N hosts
   heal I             undo partition, unplug and slow for host I
-  env                addresses, key, user names, mirror URL as shell variables
+  env                print the addresses, key, user names and mirror URL as shell variables
 environment: LAB_DIR (default /var/lib/quorate-lab), LAB_OWNER, LAB_MIRROR_PORT, LAB_ARCHIVE (a Debian archive, if apt has no bookworm)
 END
 }
 
 die() { echo "lab: $*" >&2; exit 1; }
 say() { echo "lab: $*" >&2; }
-num() { [[ ${1:-} =~ ^[1-$MAX]$ ]] || die "host number 1..$MAX wanted, not '${1:-}'"; }
-nums() { local i; [[ $# -gt 0 ]] || die "which host?"; for i in "$@"; do num "$i"; known "$i"; done; }
+num() { [[ ${1:-} =~ ^[1-$MAX]$ ]] || die "invalid host number '${1:-}'; expected 1..$MAX"; }
+nums() { local i; [[ $# -gt 0 ]] || die "missing host number"; for i in "$@"; do num "$i"; known "$i"; done; }
 ip_of() { echo "$NET.1$1"; }
-known() { [[ -d $HOSTS/$1/upper ]] || die "no host $1"; }
+known() { [[ -d $HOSTS/$1/upper ]] || die "host $1 does not exist"; }
 all_hosts() { local d; for d in "$HOSTS"/[1-9]; do [[ -d $d/upper ]] && basename "$d"; done; return 0; }
 running() { grep -qs '^populated 1' "$CG/lab/h$1/cgroup.events"; }
 lock() { exec 9>/run/quorate-lab.lock; flock 9; }
@@ -70,7 +73,7 @@ take_all_down() {
 down() {
   local now=
   [[ ! -e $OWNER_FILE ]] || now=$(owner_says)
-  [[ -z $now || $now = "$OWNER" || ${1:-} = --take ]] || die "the lab belongs to '$now': end that first, or 'down --take'"
+  [[ -z $now || $now = "$OWNER" || ${1:-} = --take ]] || die "the lab belongs to '$now'; use 'down --take' to remove it anyway"
   take_all_down
 }
 
@@ -90,7 +93,7 @@ cmd=${1:-help}; [[ $# = 0 ]] || shift
 case $cmd in
   up|setup|check) preconditions ;;
   down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|ports|pause|resume|status|exec)
-    [[ $(id -u) = 0 ]] || die "needs root ('$cmd' as $(id -un) does not work; make uses 'sudo -n')" ;;
+    [[ $(id -u) = 0 ]] || die "'$cmd' needs root, but the user is $(id -un); run it with sudo" ;;
 esac
 case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow) mkdir -p "$LAB"; lock ;; esac
 case $cmd in
@@ -124,9 +127,9 @@ case $cmd in
       nums "$j"; [[ $i = "$j" ]] || { wrong_neighbour add "$i" "$j"; wrong_neighbour add "$j" "$i"; }
     done ;;
   unplug) nums "${1:-}"; ip link set "v$1" down ;;
-  slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "milliseconds wanted"; slow "$1" "$2" "${3:-0}" 9>&- ;;
-  slowdisk) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "writes per second wanted"; slowdisk "$1" "$2" ;;
-  ports) nums "${1:-}"; [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || die "how many ports?"; more_ports "$1" "$2" ;;
+  slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a delay in milliseconds"; slow "$1" "$2" "${3:-0}" 9>&- ;;
+  slowdisk) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a number of writes per second"; slowdisk "$1" "$2" ;;
+  ports) nums "${1:-}"; [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || die "expected a number of ports"; more_ports "$1" "$2" ;;
   heal)
     nums "${1:-}"; heal "$1"
     ! running "$1" || ip link set "v$1" up ;;

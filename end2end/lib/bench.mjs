@@ -51,10 +51,10 @@ export function report(bench, rows) {
   });
   const number = (value) => (value === null ? "-" : value >= 100 ? value.toFixed(0) : value.toFixed(2));
   console.log(`\n${bench}`);
-  console.log(["name".padEnd(34), "value".padStart(10), "goal".padStart(10), "baseline".padStart(10), "ratio".padStart(7), "wanted".padStart(7), "  ok"].join(""));
+  console.log(["name".padEnd(58), "value".padStart(10), "goal".padStart(10), "baseline".padStart(10), "ratio".padStart(7), "limit".padStart(7), "  ok"].join(""));
   for (const row of done) {
     console.log([
-      row.name.padEnd(34), `${number(row.value)} ${row.unit}`.padStart(10), number(row.goal).padStart(10), number(row.baseline).padStart(10),
+      row.name.padEnd(58), `${number(row.value)} ${row.unit}`.padStart(10), number(row.goal).padStart(10), number(row.baseline).padStart(10),
       number(row.ratio).padStart(7), number(row.ratio_goal).padStart(7), row.ok ? "  yes" : "  NO",
     ].join(""));
   }

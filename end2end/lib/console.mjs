@@ -15,7 +15,7 @@ export async function until(what, seconds, check, tickMillis = 100) {
   for (;;) {
     const found = await check();
     if (found) return found;
-    if (Date.now() > end) throw new Error(`${what}: not within ${seconds} s`);
+    if (Date.now() > end) throw new Error(`timed out after ${seconds} s waiting for: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, tickMillis));
   }
 }
@@ -67,7 +67,7 @@ export async function startConsole({ dataDir, port, log = "inherit", args = [], 
   let gone;
   ended.then((how) => (gone = how));
   await until(`the console at ${url}`, 30, async () => {
-    if (gone !== undefined) throw new Error(`the console ended (${gone}) before it was ready`);
+    if (gone !== undefined) throw new Error(`the console exited (${gone}) before it was ready`);
     return fetch(`${url}/readyz`).then((answer) => answer.ok, () => false);
   }, 10);
   return {
@@ -125,10 +125,10 @@ export class Api {
       });
       const known = fingerprints(number);
       const strange = offered.filter((fingerprint) => !known.includes(fingerprint));
-      if (strange.length > 0) throw new Error(`lab${number} offers keys that are not its own: ${strange}`);
+      if (strange.length > 0) throw new Error(`lab${number} offered unexpected host keys: ${strange}`);
       await this.post(`/hosts/${id}/trust`, { fingerprints: offered });
       const host = await this.post(`/hosts/${id}/facts`);
-      if (host.contact?.state !== "ok") throw new Error(`lab${number} could not be checked: ${host.contact?.reason}`);
+      if (host.contact?.state !== "ok") throw new Error(`cannot check lab${number}: ${host.contact?.reason}`);
       return host;
     }));
   }

@@ -95,7 +95,7 @@ export async function lease(numbers) {
     held.push(holder);
     await new Promise((resolve, reject) => {
       holder.stdout.once("data", resolve);
-      holder.once("exit", () => reject(new Error(`lab${number} was not given back by another test in 300 s`)));
+      holder.once("exit", () => reject(new Error(`timed out after 300 s waiting for another test to release lab${number}`)));
     });
   }
   noteUsed(numbers);

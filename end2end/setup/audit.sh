@@ -8,5 +8,5 @@ cargo deny check bans licenses sources
 if timeout 120 cargo deny fetch db 2>/dev/null; then
   cargo deny check advisories
 else
-  say "the advisory database is not reachable from here: advisories were not checked"
+  say "cannot fetch the advisory database; advisories were not checked"
 fi

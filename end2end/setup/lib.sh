@@ -25,8 +25,8 @@ need_root() { # need_root WHAT ADVICE: stops at once, before anything is built
 
 apt_install() { # apt_install PACKAGE..: or says what a person has to do
   local log install=(env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y -qq --no-install-recommends "$@")
-  have apt-get || die "please install what these Debian packages hold: $*"
-  can_root || die "please install: sudo apt-get install $*"
+  have apt-get || die "apt-get not found; install the equivalents of these Debian packages: $*"
+  can_root || die "packages are missing; run: sudo apt-get install $*"
   say "installing $*"
   log=$(mktemp)
   as_root "${install[@]}" &>"$log" || { as_root apt-get update -qq && as_root "${install[@]}"; } &>>"$log" ||
@@ -49,7 +49,7 @@ only_one() {
 lab_is_free_for() {
   local has; has=$("$LAB_SH" owner)
   [[ -z $has || $has = "$1" || -n ${LAB_TAKE:-} ]] ||
-    die "the lab is in use by '$has'. End that first (a demo: make demo-down; otherwise: make lab-down), or take it with LAB_TAKE=1"
+    die "the lab is in use by '$has'. Stop it with 'make demo-down' (demo) or 'make lab-down', or set LAB_TAKE=1 to replace it."
 }
 lab_up() { # lab_up OWNER N
   # shellcheck disable=SC2046

@@ -33,4 +33,4 @@ for kind in "$@"; do
 done
 
 [[ ${#lacking[@]} = 0 ]] || apt_install "${lacking[@]}"
-have cargo || die "cargo is missing: install Rust 1.95 or newer (rustup is the usual way)"
+have cargo || die "cargo not found; install Rust 1.95 or later with rustup"

@@ -41,7 +41,7 @@ finish() {
   set +e
   trap '' INT TERM HUP PIPE
   [[ -z $signal ]] || echo "== make $RUN received SIG$signal; stopping the tests and the lab" >&2
-  clean_up || { status=1; verdict="could not take the lab down"; }
+  clean_up || { status=1; verdict="could not stop the lab"; }
   kill -- "-$watchdog"
   printf '%s\n' "== time by phase" "${timings[@]}" "$(printf '%5d s  total' $SECONDS)"
   [[ -z $current ]] || verdict="failed in the phase '$current'"

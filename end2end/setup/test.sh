@@ -42,7 +42,7 @@ case $RUN in
     phase "build and clippy" end2end/setup/build.sh tests
     phase "Rust tests without hosts" rust_tests unit ;;
   test|soak)
-    need_root "make $RUN" "'make check' runs what needs no hosts."
+    need_root "make $RUN" "'make check' runs the tests that need no hosts."
     only_one "$RUN"
     lab_is_free_for "$OWNER"
     start_run
@@ -54,5 +54,5 @@ case $RUN in
     phase "Rust tests" rust_tests "$suite"
     phase "fresh hosts" browser_hosts
     phase "browser tests" browser_tests "$suite" ;;
-  *) die "test.sh: unknown run $RUN" ;;
+  *) die "test.sh: unknown target $RUN" ;;
 esac

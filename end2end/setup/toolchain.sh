@@ -14,7 +14,7 @@ has_target() { local root; root=$(rustc ${1:++$1} --print sysroot 2>/dev/null) &
 if [[ ${1:-} = source ]]; then
   [[ -d $(source_of "$2") ]] && exit
   [[ -z $2 ]] && have rustup && timeout "${QUORATE_RUSTUP_SECONDS:-120}" rustup component add rust-src >&2 && [[ -d $(source_of "$2") ]] && exit
-  say "the standard library's source is not to be had here: the browser half gets larger than it need be"
+  say "rust-src is not available; the WebAssembly files will be about 10% larger"
   exit 1
 fi
 
@@ -22,11 +22,11 @@ if [[ ${QUORATE_WASM:-} != debian ]]; then
   if has_target ""; then exit; fi
   if have rustup && has_target "$OURS"; then echo "+$OURS"; exit; fi
   if have rustup && timeout "${QUORATE_RUSTUP_SECONDS:-120}" rustup target add "$TARGET" >&2 && has_target ""; then exit; fi
-  say "rustup could not fetch $TARGET; using Debian's Rust for the browser half"
+  say "rustup could not fetch $TARGET; using Debian's Rust for the frontend"
 fi
 if have rustup && has_target "$OURS"; then echo "+$OURS"; exit; fi
 
-have rustup || die "the default Rust toolchain has no $TARGET, and there is no rustup to add another one"
+have rustup || die "the default Rust toolchain has no $TARGET target; install rustup to add it"
 packages=(rustc-web cargo-web rust-web-src rustfmt-web rust-web-clippy lld-19)
 dpkg -s "${packages[@]}" &>/dev/null || apt_install "${packages[@]}"
 rustup toolchain link "$OURS" /usr
@@ -46,6 +46,6 @@ if ! has_target "$OURS"; then
   as_root mkdir -p "$libs.part"
   find "$empty/target/$TARGET/release/deps" -name '*.rlib' ! -name 'libempty-*' -print0 | as_root xargs -0 cp -t "$libs.part"
   as_root mv "$libs.part" "$libs"
-  has_target "$OURS" || die "the standard library for $TARGET did not build"
+  has_target "$OURS" || die "failed to build the standard library for $TARGET"
 fi
 echo "+$OURS"

@@ -79,7 +79,7 @@ slow() { # no netem in this kernel: a small relay between the cable and the brid
 
 slowdisk() {
   local dev
-  [[ -d /sys/fs/cgroup/blkio/lab-h$1 ]] || die "no cgroup v1 blkio controller here"
+  [[ -d /sys/fs/cgroup/blkio/lab-h$1 ]] || die "slowdisk needs the cgroup v1 blkio controller"
   dev=$(findmnt -no MAJ:MIN -T "$HOSTS" | tail -1)
   echo "$dev $2" >"/sys/fs/cgroup/blkio/lab-h$1/blkio.throttle.write_iops_device"
 }
@@ -145,7 +145,7 @@ wait_ssh() { # until a login as an ordinary user works (so boot has gone past no
     running "$i" || ((n < 10)) || die "host $i did not boot, see $HOSTS/$i/console.log"
     sleep 0.1
   done
-  die "host $i has no ssh, see $HOSTS/$i/console.log"
+  die "cannot connect to host $i with ssh, see $HOSTS/$i/console.log"
 }
 
 power_cut() {
@@ -173,7 +173,7 @@ status() {
   printf '%-5s %-12s %-7s %-22s %s\n' host address power network etcd
   for i in $(all_hosts); do
     s=off n=ok
-    ip link show "v$i" &>/dev/null || { echo "lab$i is half made; run up"; continue; }
+    ip link show "v$i" &>/dev/null || { echo "lab$i is incomplete; run 'lab.sh up'"; continue; }
     if running "$i"; then s=on; grep -q '^frozen 1' "$CG/lab/h$i/cgroup.events" && s=paused; fi
     ip -br link show "v$i" | grep -q ' DOWN ' && n=unplugged
     [[ -d $CG/lab/slow$i ]] && n="slow($(tr '\0' ' ' <"/proc/$(head -1 "$CG/lab/slow$i/cgroup.procs")/cmdline" | awk '{print $(NF-1) "ms," $NF "%"}'))"

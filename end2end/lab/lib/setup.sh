@@ -20,11 +20,11 @@ preconditions() {
   [[ $(id -u) != 0 ]] || unshare -n -m true 2>/dev/null || lacks+=("network and mount namespaces (a container without privileges?)")
   where=$LAB; while [[ ! -d $where ]]; do where=$(dirname "$where"); done
   free=$(($(stat -f -c '%a * %S' "$where") / 1024 / 1024 / 1024))
-  ((free >= DISK_WANTED)) || lacks+=("disk space: $free GiB free at $where, $DISK_WANTED wanted (LAB_DIR moves it)")
+  ((free >= DISK_WANTED)) || lacks+=("disk space: $free GiB free at $where, $DISK_WANTED GiB required (set LAB_DIR to use another disk)")
   other=$(ip -o -4 addr show 2>/dev/null | awk -v net="$NET." '$2 != "lab0" && index($4, net) == 1 {print $2}' | sort -u | xargs)
   [[ -z $other ]] || lacks+=("the subnet $NET.0/24, which $other uses")
   if [[ ! -e $BASE.ok ]] || ! mirror_ready; then archive_answers || lacks+=("a Debian archive with $SUITE that apt can reach (there is no cache yet)"); fi
-  [[ ${#lacks[@]} = 0 ]] || { printf -v other '\n  - %s' "${lacks[@]}"; die "this machine lacks:$other"; }
+  [[ ${#lacks[@]} = 0 ]] || { printf -v other '\n  - %s' "${lacks[@]}"; die "missing requirements:$other"; }
 }
 
 # ---------------------------------------------------------------- owner
@@ -37,8 +37,8 @@ own() { # own TAKE: note in /run that this lab is ours; a foreign one is named a
     has=$(owner_says); dir=$(sed -n 's/^dir=//p' "$OWNER_FILE")
     if [[ $has != "$OWNER" || $dir != "$LAB" ]]; then
       [[ $1 ]] || die "the lab belongs to '$has' ($(sed -n 's/^since=//p' "$OWNER_FILE"), state in $dir).
-  End that first ('LAB_DIR=$dir $HERE/lab.sh down', for a demo 'make demo-down'), or take it: lab.sh up --take N"
-      say "taking the lab from '$has'"
+  Stop it with 'LAB_DIR=$dir $HERE/lab.sh down' (demo: 'make demo-down'), or replace it with 'lab.sh up --take N'."
+      say "removing the lab of '$has'"
       (LAB=$dir CG=$dir/cg HOSTS=$dir/hosts; take_all_down)
     fi
   elif ip link show lab0 &>/dev/null && [[ $1 ]]; then
