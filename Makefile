@@ -14,48 +14,48 @@ LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),
 
 .PHONY: help run demo demo-down test check test-unit soak bench build lint audit lab-up lab-down clean
 
-help: ## this list
+help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
 
-run: build ## build, and start a console on LISTEN (127.0.0.1:3000) with its data in DATA (./data)
+run: build ## Build and start a console on LISTEN (default 127.0.0.1:3000) with its data in DATA (default ./data)
 	exec target/debug/quorate serve --data-dir $(DATA) --listen $(LISTEN)
 
-demo: ## a console with five lab hosts and a real 3-member cluster (DEMO_CHECK=1: check it and take it down)
+demo: ## Start a console with a 3-member cluster, sample keys, a snapshot and 4 spare hosts (DEMO_CHECK=1: verify, then remove)
 	exec end2end/demo/demo.sh $(if $(DEMO_CHECK),check,up)
 
-demo-down: ## remove the demo's hosts and data
+demo-down: ## Remove the demo's hosts and data
 	end2end/demo/demo.sh down
 
-test: ## lint, build, all tests: real etcd, real SSH, real browser
+test: ## Lint, build and run the tests against real etcd, SSH hosts and a browser
 	exec end2end/setup/test.sh test "$$FILTER"
 
-check: ## for everyday work: format, clippy and the tests that need no hosts
+check: ## Check formatting, lint, and run the tests that need no hosts
 	exec end2end/setup/test.sh check "$$FILTER"
 
-test-unit: ## the tests that need no hosts and no root
+test-unit: ## Run the tests that need neither hosts nor root
 	exec end2end/setup/test.sh test-unit "$$FILTER"
 
-soak: ## the long tests; FILTER=restore runs one area
+soak: ## Run the long tests (FILTER=restore selects one area)
 	exec end2end/setup/test.sh soak "$$FILTER"
 
-bench: ## all benchmarks, or one with BENCH=name; results also in target/bench
+bench: ## Run all benchmarks, or one with BENCH=name, and save the results in target/bench
 	exec end2end/bench/bench.sh $(BENCH)
 
-build: ## the browser half, the site folder and the quorate binary (BUILD=release: the optimised one)
+build: ## Build the frontend and the quorate binary (BUILD=release: optimized build)
 	end2end/setup/build.sh $(BUILD)
 
-lint: ## formatting, shellcheck, ESLint, tsc and clippy, without building
+lint: ## Run rustfmt, shellcheck, ESLint, tsc and clippy without building
 	end2end/setup/lint.sh
 
-audit: ## licences, sources, bans and (where reachable) advisories of all dependencies
+audit: ## Check dependency licenses, sources, bans and (if reachable) security advisories
 	end2end/setup/audit.sh
 
-lab-up: ## raise HOSTS (3) lab hosts for tests run by hand
+lab-up: ## Start HOSTS (default 3) lab hosts for manual testing
 	$(LAB) up $(HOSTS)
 
-lab-down: ## remove the lab's hosts, whoever has them (its cache stays)
+lab-down: ## Remove all lab hosts regardless of their owner, and keep the cache
 	$(LAB) down --take
 
-clean: ## remove everything that was built
+clean: ## Remove all build output
 	cargo clean
 	rm -rf end2end/node_modules

@@ -1,13 +1,15 @@
-// demo.mjs DATA_DIR [--check] - raises the demo on lab hosts that are up: account, hosts, cluster; then stays in the foreground.
+// demo.mjs DATA_DIR [--check] - sets up the demo on running lab hosts (account, hosts, cluster, keys, snapshot) and stays in the foreground.
 // The data belongs to its hosts: when these were made again (or the set-up did not get to its end), all is made anew.
 
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Api, addUser, createToken, freePort, newPassword, startConsole } from "../lib/console.mjs";
 import { check } from "./check.mjs";
+import { SAMPLE_KEYS, addSampleKeys, takeSnapshot } from "./sample.mjs";
 import { identity, lab, onHost } from "../lib/lab.mjs";
 
 const [home, mode] = process.argv.slice(2);
-const NUMBERS = [1, 2, 3, 4, 5];
+// Three members, three hosts for the install wizard, and one host to add as a member.
+const NUMBERS = [1, 2, 3, 4, 5, 6, 7];
 const data = `${home}/data`;
 const loginFile = `${home}/login.json`;
 const started = Date.now();
@@ -24,7 +26,7 @@ function keptLogin() {
 function freshLogin() {
   const used = NUMBERS.some((number) => onHost(number, "ls /usr/bin/etcd 2>/dev/null || true") !== "");
   if (existsSync(home) || used) {
-    say("hosts and data do not belong together any more: making both anew");
+    say("the saved data does not match the lab hosts; resetting both");
     rmSync(home, { recursive: true, force: true });
     lab(["wipe", ...NUMBERS]);
   }
@@ -35,12 +37,16 @@ function freshLogin() {
 }
 
 async function setUp(api, login) {
-  say("registering five hosts");
+  say(`registering ${NUMBERS.length} hosts`);
   const hosts = await api.addLabHosts(NUMBERS);
-  say("installing etcd 3.5.16 on lab1, lab2 and lab3 by the console's install operation");
+  say("installing etcd 3.5.16 on lab1, lab2 and lab3");
   await api.install("demo", hosts.slice(0, 3), {}, { onStep: (step, at) => say(`  ${at.steps_done + 1}/${at.steps_total} ${step}`) });
   const view = await api.healthy("demo");
   say(`cluster demo has ${view.members.length} members`);
+  say(`writing ${SAMPLE_KEYS.size} sample keys`);
+  await addSampleKeys(api, view.id);
+  say("taking and verifying a snapshot");
+  await takeSnapshot(api, view.id);
   // Written last: a set-up that was cut short is made again.
   writeFileSync(loginFile, JSON.stringify({ ...login, hosts: identity(NUMBERS) }), { mode: 0o600 });
 }
@@ -68,9 +74,11 @@ try {
     await check(api, server.url, login);
   } else {
     say(`ready in ${seconds()}\n\n  ${server.url}\n  user      ${login.name}\n  password  ${login.password}\n
-  (kept in ${loginFile}; Ctrl-C stops the console, the hosts stay; make demo-down removes all)\n`);
+  The login is saved in ${loginFile}.
+  Use the spare hosts lab4 to lab7 to install a second cluster or add a member.
+  Ctrl-C stops the console and keeps the hosts. 'make demo-down' removes the hosts and data.\n`);
     await server.ended;
-    if (!leaving) throw new Error("the console ended by itself");
+    if (!leaving) throw new Error("the console exited unexpectedly");
   }
 } catch (error) {
   if (!leaving) {

@@ -1,5 +1,5 @@
 #!/bin/bash
-# demo.sh up|down|check - the console with five lab hosts and a 3-member cluster that its own install operation made.
+# demo.sh up|down|check - starts a console with a 3-member cluster, sample keys, a snapshot and four spare hosts.
 # Ctrl-C stops the console; hosts and data stay for the next start. `make demo-down` removes both.
 set -euo pipefail
 . "$(dirname "$0")/../setup/lib.sh"
@@ -17,7 +17,7 @@ case $1 in
   down)
     need_root "make demo-down" ""
     only_one "demo-down"
-    take_down; say "the demo's hosts and data are gone" ;;
+    take_down; say "removed the demo's hosts and data" ;;
   up|check)
     need_root "make demo" "'make run' starts a console without hosts."
     only_one "demo"
@@ -31,9 +31,9 @@ case $1 in
     # Incremental state and debug information only help somebody who edits the code, and slow down the first build.
     CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false} end2end/setup/build.sh
     wait "$image"
-    step 3 "Starting five hosts"
-    lab_up "$OWNER" 5
-    step 4 "Starting the console and installing the cluster"
+    step 3 "Starting seven hosts"
+    lab_up "$OWNER" 7
+    step 4 "Starting the console, installing the cluster and adding sample data"
     if [[ $1 = check ]]; then
       trap take_down EXIT
       node end2end/demo/demo.mjs "$DATA" --check
