@@ -194,8 +194,8 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     await shotsWideAndNarrow(page, "keys-done");
     await detail(page).getByRole("button", { name: "Save anyway" }).click();
     await expect(value).toHaveText("words");
-    await page.getByRole("button", { name: "Undo history" }).click();
-    const kept = page.getByRole("dialog", { name: "Undo history" }).getByRole("listitem").filter({ hasText: "/undo/b" });
+    await page.getByRole("button", { name: "Recent changes" }).click();
+    const kept = page.getByRole("dialog", { name: "Recent changes" }).getByRole("listitem").filter({ hasText: "/undo/b" });
     await kept.getByRole("button", { name: "Undo" }).click();
     await expect(page.getByText("Undid the change to /undo/b.")).toBeVisible();
     await expect(value).toHaveText("seen");
@@ -386,7 +386,7 @@ test("rules for keys open values to a viewer and close them to an operator, and 
     await logIn(page, operator);
     await open(page, deepLink(cluster, "/team/a"));
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("changed by a viewer");
-    for (const name of ["Edit", "Delete", "Rename or copy", "New key", "Undo history"]) {
+    for (const name of ["Edit", "Delete", "Rename or copy", "New key", "Recent changes"]) {
       await expect(page.getByRole("button", { name, exact: true })).toHaveCount(0);
     }
     const operators = await menu();
