@@ -6,6 +6,7 @@ mod audit;
 mod clusters;
 mod healthcheck;
 mod log_filter;
+mod package_docs;
 mod safety;
 mod secrets;
 mod tokens;
@@ -100,6 +101,12 @@ enum Command {
     Openapi,
     /// Check whether a running console is ready (exit status 0 if ready)
     Healthcheck(healthcheck::Healthcheck),
+    /// Write the man pages and shell completions to a directory
+    #[command(hide = true)]
+    PackageDocs {
+        /// Output directory
+        directory: PathBuf,
+    },
 }
 
 #[derive(Args)]
@@ -211,6 +218,11 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         println!("{}", crate::api::document().to_pretty_json().unwrap_or_default());
         return Ok(ExitCode::SUCCESS);
     }
+    if let Command::PackageDocs { directory } = &command {
+        let failed = |source| StartError::File { doing: "writing", path: directory.clone(), source };
+        package_docs::write(directory).map_err(failed)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let settings = Settings::load(config.as_deref(), &overrides)?;
     log_to_stderr(&settings, &command);
     // Few processors must not mean few workers: rendering and hashing may each hold one for a while.
@@ -252,7 +264,7 @@ async fn dispatch(command: Command, settings: Settings) -> Result<ExitCode, Star
         Command::Audit(audit) => return audit.run(&settings).await,
         Command::Secrets(secrets) => secrets.run(&settings).await?,
         Command::Healthcheck(check) => return Ok(check.run(&settings).await),
-        Command::Openapi | Command::Unit => {}
+        Command::Openapi | Command::Unit | Command::PackageDocs { .. } => {}
     }
     Ok(ExitCode::SUCCESS)
 }
