@@ -6,7 +6,8 @@ export LAB_DIR=${LAB_DIR:-/var/lib/quorate-lab}
 export QUORATE_LAB_DIR=$LAB_DIR # what the tests read
 # Test tools that the machine lacks are installed here. The folder may be deleted at any time.
 TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/tools
-export PATH=$PATH:$TOOLS/bin
+GO_TOOLS=$TOOLS-go # separate, because micromamba needs $TOOLS to itself
+export PATH=$PATH:$TOOLS/bin:$GO_TOOLS
 cd "$TOP"
 
 say() { echo "quorate: $*" >&2; }

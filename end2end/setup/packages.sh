@@ -1,5 +1,5 @@
 #!/bin/bash
-# packages.sh build|lab|browser|headless|node|shellcheck.. - installs what the machine lacks, or names it. Does nothing (and needs no network) when all is there.
+# packages.sh build|lab|browser|headless|node|rpm|shellcheck.. - installs what the machine lacks, or names it. Does nothing (and needs no network) when all is there.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -20,6 +20,7 @@ for kind in "$@"; do
       want ip iproute2
       want nft nftables
       want python3 python3 ;;
+    rpm) want rpm rpm ;;
     shellcheck) want shellcheck shellcheck ;;
     browser)
       [[ -x /usr/bin/chromium ]] || lacking+=(chromium) ;;&

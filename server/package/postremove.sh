@@ -1,0 +1,7 @@
+#!/bin/sh
+# Removal and purge keep the data, the master key and the user that owns the data.
+set -eu
+case $1 in remove | purge | 0) ;; *) exit 0 ;; esac
+
+if [ -d /run/systemd/system ]; then systemctl daemon-reload || true; fi
+echo "Quorate's data in /var/lib/quorate and its master key /etc/quorate/master.key were kept."
