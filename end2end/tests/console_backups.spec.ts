@@ -12,7 +12,7 @@ test("the console's own database is copied by a press and by itself", async ({ p
   await live(page);
   const panel = region(page, "Console backups");
   await expect(panel.getByText("The console has never been backed up")).toBeVisible();
-  await panel.getByRole("link", { name: "Console backups" }).click();
+  await panel.getByRole("link", { name: "View console backups" }).click();
 
   const copies = region(page, "Console backups");
   await expect(copies.getByText("No console backups yet")).toBeVisible();

@@ -128,7 +128,7 @@ test("a member's addresses begin with what it has, and what is wrong is said at 
   await logIn(page, server.logins.admin);
   await open(page, `/clusters/${cluster.id}`);
   await live(page);
-  await (await change(page, member.name)).getByRole("link", { name: "Change addresses" }).click();
+  await (await change(page, member.name)).getByRole("link", { name: "Change member URLs" }).click();
   const peer = page.getByLabel("Peer URL");
   await expect(peer).toHaveValue(/^http:\/\/[0-9.]+:2380$/);
   await expect(page.getByLabel("Client URL")).toHaveValue(/^http:\/\/[0-9.]+:2379$/);

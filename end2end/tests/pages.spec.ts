@@ -14,7 +14,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/clusters/:id": [of, cluster.name],
     "/clusters/:id/add-member": [`${of}/add-member`, "Add members"],
     "/clusters/:id/replace/:member": [`${of}/replace/${member}`, "Replace a member"],
-    "/clusters/:id/addresses/:member": [`${of}/addresses/${member}`, "Change addresses"],
+    "/clusters/:id/addresses/:member": [`${of}/addresses/${member}`, "Change member URLs"],
     "/clusters/:id/change/:kind/:member": [`${of}/change/rolling_restart/all`, "Restart members"],
     "/clusters/:id/shrink": [`${of}/shrink`, "Shrink the cluster"],
     "/clusters/:id/restore": [`${of}/restore?snapshot=${snapshot}`, "Restore in place"],

@@ -112,7 +112,7 @@ pub(crate) fn Approvals() -> AnyView {
                     empty_state(
                         "No approval requests",
                         "With the two-person rule, a destructive operation requested by one user must be \
-                         approved here by another. Enable the rule on the cluster's page, under About.",
+                         approved here by another. Enable the rule in the cluster's Actions menu.",
                         ().into_any(),
                     )
                 } else {

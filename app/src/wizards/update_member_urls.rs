@@ -30,7 +30,7 @@ pub(crate) fn UpdateMemberUrls() -> AnyView {
         }
     };
     view! {
-        {page_head("Change addresses", ().into_any())}
+        {page_head("Change member URLs", ().into_any())}
         {load(cluster_and_hosts(), wizard)}
     }
     .boxed()

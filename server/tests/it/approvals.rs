@@ -165,7 +165,10 @@ async fn two_switch_the_rule_off_or_one_at_the_machine_itself() {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     until("the running console shows it", async || keys.get("", &[]).await["notes"]["two_persons"] == false).await;
     let (_, events) = outcome(keys.asked(Role::Viewer, Method::GET, "/events", &[])).await;
-    assert!(events.to_string().contains("from the command line on the console's machine: quorum is lost at 3 a.m."), "{events}");
+    assert!(
+        events.to_string().contains("from the command line on the console's machine: quorum is lost at 3 a.m."),
+        "{events}"
+    );
     let row = keys.app.audit().await.into_iter().find(|row| row.starts_with("two_person_rule.override|ok|cli|orders|"));
     assert!(row.is_some_and(|row| row.ends_with("3 a.m.")), "it is in the trail");
 }

@@ -213,8 +213,10 @@ async fn posting(to: SocketAddr) -> (App, tempfile::TempDir) {
 async fn a_webhook_gets_signed_batches_and_what_it_refused_again() {
     let (receiver, address) = Receiver::listen(StatusCode::SERVICE_UNAVAILABLE, None).await;
     let (app, _dir) = posting(address).await;
-    until(PATIENCE, "the refusal is shown", async || page(&app).await.shipping[0].problem.contains("returned HTTP 503"))
-        .await;
+    until(PATIENCE, "the refusal is shown", async || {
+        page(&app).await.shipping[0].problem.contains("returned HTTP 503")
+    })
+    .await;
     let shown = page(&app).await;
     assert_eq!(shown.shipping[0].target, format!("http://{address}"), "the path may hold a secret");
     assert!(shown.shipping[0].waiting > 0 && shown.shipping[0].shipped == 0);

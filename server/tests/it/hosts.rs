@@ -162,7 +162,11 @@ async fn lines_that_cannot_be_read_or_name_nobody_are_refused_at_their_field() {
     let ask = async |method: Method, path: &str, body: Value| app.api(&token, method, path, body).await;
     let hosts = json!([{"target": "root@127.0.0.1:9", "name": "one"}]);
     for (lines, host_cas, words) in [
-        (format!("[127.0.0.1]:9 {ED}\nnonsense\n\n[127.0.0.1]:9 ssh-ed25519 AAAA"), false, "Line 2: expected the known_hosts format"),
+        (
+            format!("[127.0.0.1]:9 {ED}\nnonsense\n\n[127.0.0.1]:9 ssh-ed25519 AAAA"),
+            false,
+            "Line 2: expected the known_hosts format",
+        ),
         (format!("127.0.0.1 {ED}"), false, "None of these lines matches a host"),
         (format!("@cert-authority * {ED}"), false, "or trust their certificate authorities"),
         (format!("@cert-authority |1|a|b {ED}"), true, "Line 1: "),

@@ -264,7 +264,10 @@ async fn a_token_for_one_cluster_reaches_no_other_one_and_changes_nothing_of_the
         for id in [other.as_str(), "c-none"] {
             let (status, answer) = get(&format!("/clusters/{id}{path}")).await;
             assert_eq!(status, StatusCode::FORBIDDEN, "{id}{path}");
-            assert_eq!(answer["title"], "The token one is limited to specific clusters, and this cluster is not one of them");
+            assert_eq!(
+                answer["title"],
+                "The token one is limited to specific clusters, and this cluster is not one of them"
+            );
         }
     }
     let body = json!({"key": "/b", "seen": "0", "value": "x"});

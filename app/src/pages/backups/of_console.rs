@@ -89,7 +89,7 @@ pub(super) fn panel(page: CopiesPage) -> AnyView {
         <section class="panel" aria-label="Console backups">
             <div class="panel-head">
                 <h2>"Console backups"</h2>
-                <div class="page-actions">{link_button(Look::Plain, routes::CONSOLE_COPIES, "Console backups")}</div>
+                <div class="page-actions">{link_button(Look::Plain, routes::CONSOLE_COPIES, "View console backups")}</div>
             </div>
             {known.standing()}
         </section>

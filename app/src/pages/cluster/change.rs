@@ -55,7 +55,7 @@ fn offers(view: &ClusterView, member: &MemberView) -> Vec<Offer> {
         ));
     }
     for (kind, label) in
-        [(OperationKind::RollingRestart, "Restart"), (OperationKind::UpdateMemberUrls, "Change addresses")]
+        [(OperationKind::RollingRestart, "Restart"), (OperationKind::UpdateMemberUrls, "Change member URLs")]
     {
         // Addresses are read at the start only.
         let mut restart = offer(kind, label, Change::Restart(member.id), dangerous);

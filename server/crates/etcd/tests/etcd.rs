@@ -150,9 +150,11 @@ async fn a_client_finds_its_member_again_after_a_restart() {
     let client = cluster.client(0);
     let before = client.status(CALL).await.expect("status").member_id;
     cluster.member_mut(0).kill();
-    until(PATIENCE, "the refusal shows", async || {
-        matches!(client.status(CALL).await, Err(e) if e.to_string() == "connection refused")
-    })
+    until(
+        PATIENCE,
+        "the refusal shows",
+        async || matches!(client.status(CALL).await, Err(e) if e.to_string() == "connection refused"),
+    )
     .await;
     cluster.member_mut(0).run();
     until(PATIENCE, "it answers again", async || client.status(CALL).await.is_ok_and(|s| s.member_id == before)).await;

@@ -155,7 +155,10 @@ async fn soak_a_drill_survives_neither_a_host_without_power_nor_a_dead_console_a
     let drill = stage.ended(&lost).await;
     let problem = text(&drill["problem"]);
     assert!(
-        problem.contains(&format!("The drill's files on {} will be removed when the host is reachable", stage.host(1).name)),
+        problem.contains(&format!(
+            "The drill's files on {} will be removed when the host is reachable",
+            stage.host(1).name
+        )),
         "{problem}"
     );
     assert_eq!(drill["left"], true);

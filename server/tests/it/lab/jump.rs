@@ -90,10 +90,7 @@ async fn hosts_behind_one_that_nobody_trusts_yet_wait_for_it_and_are_asked_then(
     let (status, problem) = app.request(Method::POST, &format!("/hosts/{id}/keys"), Some(json!({}))).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
     let title = text(&problem["title"]);
-    assert!(
-        title.contains(&format!("jump host {}: the host key is not trusted", way.name)),
-        "{title}"
-    );
+    assert!(title.contains(&format!("jump host {}: the host key is not trusted", way.name)), "{title}");
 
     app.post(&format!("/hosts/{bastion}/trust"), json!({ "fingerprints": offered })).await;
     let offered = app.offered(&id).await;

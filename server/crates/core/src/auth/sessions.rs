@@ -268,9 +268,12 @@ impl Auth {
     /// Counts a try.
     pub(crate) fn begin_try(&self, tries: Tries<'_>) -> Result<(), CoreError> {
         self.login.throttle.begin(tries, self.clock.now()).map_err(|seconds| {
-            Problem::new(ProblemKind::Throttled, format!("Too many attempts; try again in {seconds} seconds"))
-                .with_detail(seconds.to_string())
-                .into()
+            Problem::new(
+                ProblemKind::Throttled,
+                format!("Too many attempts; try again in {seconds} second{}", if seconds == 1 { "" } else { "s" }),
+            )
+            .with_detail(seconds.to_string())
+            .into()
         })
     }
 

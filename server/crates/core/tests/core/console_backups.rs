@@ -177,11 +177,7 @@ async fn a_copy_that_came_to_nothing_says_why_and_is_an_alarm_later() {
     desk.clock.advance(DAY);
     let failed = desk.ended(1).await.remove(0);
     assert_eq!(failed.state, SnapshotState::Failed);
-    assert!(
-        failed.problem.contains("not found; check that the disk is mounted"),
-        "{}",
-        failed.problem
-    );
+    assert!(failed.problem.contains("not found; check that the disk is mounted"), "{}", failed.problem);
     let health = desk.copies().await.health;
     assert_eq!(health.problem, failed.problem);
     assert_eq!(health.overdue_since(failed.at), None);

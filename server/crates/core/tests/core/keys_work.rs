@@ -76,7 +76,11 @@ async fn a_prefix_goes_but_for_what_was_written_after_the_review_and_comes_back_
     assert_eq!(stage.value("/app/006").await, None);
     assert_eq!(stage.value("/app/007").await.as_deref(), Some("somebody was faster"));
     assert_eq!(stage.value("/apple").await.as_deref(), Some("stays"));
-    assert!(detail.output.iter().any(|line| line.text.contains("1 skipped (changed in the meantime)")), "{:?}", detail.output);
+    assert!(
+        detail.output.iter().any(|line| line.text.contains("1 skipped (changed in the meantime)")),
+        "{:?}",
+        detail.output
+    );
     assert!(!detail.output.iter().any(|line| line.text.contains("value of")), "nor does its output");
 
     let kept = files(&stage).await.remove(0);

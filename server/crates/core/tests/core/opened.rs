@@ -247,7 +247,10 @@ async fn a_drill_that_an_ended_console_left_says_so() {
     let next = Console::new(bench.store.clone(), Arc::new(SystemClock), config);
     next.bring_up().await.expect("up");
     let ended = bench.ended(&drill.id).await;
-    assert!(ended.cancelled && ended.problem.contains("console stopped during the drill"), "its snapshot is gone: {ended:?}");
+    assert!(
+        ended.cancelled && ended.problem.contains("console stopped during the drill"),
+        "its snapshot is gone: {ended:?}"
+    );
     next.stop().await;
 }
 

@@ -82,7 +82,10 @@ async fn who_tries_a_vault_without_snapshots_does_not_make_its_mount_point_the_v
     assert_eq!(tried().await, "");
     let disk = unmounted(&stage);
     let problem = tried().await;
-    assert!(problem.contains("Check that the disk is mounted.") && problem.contains("save the storage settings"), "{problem}");
+    assert!(
+        problem.contains("Check that the disk is mounted.") && problem.contains("save the storage settings"),
+        "{problem}"
+    );
     mounted(&stage, &disk);
     assert_eq!(tried().await, "");
     // Emptied on purpose: whoever saves the vault says so.
@@ -118,7 +121,11 @@ async fn a_failed_one_that_is_whole_after_all_is_good_again_and_one_that_is_not_
     flipped[whole.len() / 2] ^= 1;
     fs::write(&path, &flipped).expect("a flipped bit");
     let still = checked(&stage, &row).await;
-    assert!(still.state == SnapshotState::Failed && still.problem.contains("the file changed after it was stored"), "{}", still.problem);
+    assert!(
+        still.state == SnapshotState::Failed && still.problem.contains("the file changed after it was stored"),
+        "{}",
+        still.problem
+    );
     fs::write(&path, &whole).expect("brought back");
     let good = checked(&stage, &row).await;
     assert_eq!((good.state, good.problem.as_str(), &good.sha256), (SnapshotState::Good, "", &row.sha256));

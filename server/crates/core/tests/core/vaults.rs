@@ -32,7 +32,10 @@ async fn a_vault_in_the_place_of_another_or_within_it_is_refused_at_the_field() 
             let refused = refused.expect_err("one place");
             assert_eq!(refused.kind, ProblemKind::Invalid, "{refused:?}");
             let told = refused.message_for("directory").expect("at the field");
-            assert!(told.contains("overlaps backup storage local") || told.contains("overlaps backup storage other"), "{told}");
+            assert!(
+                told.contains("overlaps backup storage local") || told.contains("overlaps backup storage other"),
+                "{told}"
+            );
         }
     }
     assert!(!first.join("within").exists(), "nothing was made");

@@ -35,7 +35,7 @@ const COPY_OR_LEAVE: &str = r#"limit=$1 copy=$2
 shift 2
 timeout -k 10 "$limit" /bin/sh -c "$copy" sh "$@" && exit
 rm -rf -- "$3.part"
-echo "not all of $1/member can be copied: it stays as it is until it is set aside"
+echo "cannot copy all of $1/member; the original stays in place until it is moved aside"
 "#;
 
 /// $1 the file, $2 its name beside the data. Synced before it has that: whoever reads it begins with all of it.
@@ -64,7 +64,7 @@ if [ -e etcd.tar.gz ]; then
   if bin/etcd --version >/dev/null 2>&1; then
     PATH=$room/bin:$PATH
   else
-    echo 'the etcd that was brought does not run from this disk; the installed one opens the copy'
+    echo 'cannot execute the uploaded etcd on this disk; using the installed etcd'
   fi
 fi
 etcd=$(command -v etcd) etcdctl=$(command -v etcdctl)
@@ -79,7 +79,7 @@ systemd-run --unit="$unit" --service-type=notify --collect --quiet \
   --property=TimeoutStartSec="$limit" --property=RuntimeMaxSec="$limit" \
   -- "$etcd" --config-file "$room/etcd.conf" || { journalctl --unit "$unit" --lines 25 --no-pager --output cat; exit 1; }
 if ! ETCDCTL_API=3 timeout "$limit" "$etcdctl" --endpoints "$socket" snapshot save saved.db.part; then
-  echo 'no snapshot without a login; the database is taken as etcd leaves it'
+  echo 'a snapshot requires authentication; copying the database file instead'
   end
   rm -f -- saved.db.part
   cp --reflink=auto -- data/member/snap/db saved.db.part
@@ -175,7 +175,7 @@ impl Throwaway<'_> {
             ("initial-cluster", text(&format!("{}={peer}", self.begin.name))),
             ("log-level", text("warn")),
         ];
-        let conf = with_settings("# Of a throw-away etcd, for a copy of this member's data.\n", &settings)?;
+        let conf = with_settings("# Temporary etcd that opens a copy of this member's data.\n", &settings)?;
         Ok(format!("{conf}force-new-cluster: true\nquota-backend-bytes: -1\n"))
     }
 

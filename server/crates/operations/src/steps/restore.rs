@@ -30,7 +30,7 @@ pub struct Begin<'a> {
 
 /// $1 the hash in hex, $2 the file: one that is not right goes, so that a retry brings it anew.
 const CHECK: &str = "printf '%s  %s\\n' \"$1\" \"$2\" | sha256sum --check --strict - \
-                     || { rm -f -- \"$2\"; echo 'the checksum is wrong; retry brings the file anew'; exit 1; }";
+                     || { rm -f -- \"$2\"; echo 'checksum mismatch; retry to upload the file again'; exit 1; }";
 
 /// $1 where it is restored to, $2 its name once it is whole, $3 the same for its log or empty, $4 owner; then the command.
 const RESTORE: &str = "set -eu; part=$1 ready=$2 wal=$3 owner=$4; shift 4; \

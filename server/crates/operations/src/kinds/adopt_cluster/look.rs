@@ -79,9 +79,9 @@ impl Member {
     /// Of a member whose etcd was not seen.
     pub fn unknown_layout(&self) -> Layout {
         let not_here = match (&self.host, &self.process) {
-            (None, _) => "its host is not registered here".to_owned(),
-            (_, Err(why)) => format!("its host did not tell how it is started ({why})"),
-            (_, Ok(_)) => "no etcd listens at its port on that host, so how it is started was not seen".to_owned(),
+            (None, _) => "its host is not registered in the console".to_owned(),
+            (_, Err(why)) => format!("its host could not be inspected ({why})"),
+            (_, Ok(_)) => "no etcd process listens on its port on that host".to_owned(),
         };
         Layout { unit: String::new(), conf: String::new(), not_here }
     }

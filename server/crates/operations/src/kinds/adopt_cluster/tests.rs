@@ -107,7 +107,7 @@ fn what_could_not_be_learned_is_a_warning_and_stays_alone() {
     }
     let members = registered(&plan).members;
     assert!(members.iter().all(|m| m.can_rest().is_err()), "{members:?}");
-    assert_eq!(members[0].can_rest(), Err("its host is not registered here".into()));
+    assert_eq!(members[0].can_rest(), Err("its host is not registered in the console".into()));
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn a_copy_has_to_be_whole_only_where_the_new_cluster_begins_with_it() {
     let needed = |way: RescueWay| -> Vec<bool> {
         let plan = plan_of(&record, &left, Asked { way: Some(way), unfenced: gone(3, 5), ..Asked::default() });
         let lanes = step(&plan, "copy").lanes.iter();
-        lanes.map(|lane| !text(lane).contains("it stays as it is until it is set aside")).collect()
+        lanes.map(|lane| !text(lane).contains("the original stays in place until it is moved aside")).collect()
     };
     assert_eq!(needed(RescueWay::Survivor { host: host(2).id }), [false, true]);
     assert_eq!(needed(RescueWay::Database { host: host(1).id }), [true, false]);
