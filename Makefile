@@ -12,7 +12,7 @@ export FILTER
 HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 
-.PHONY: help run demo demo-down test check test-unit soak bench build lint audit lab-up lab-down clean
+.PHONY: help run demo demo-down test check test-unit soak bench build dist lint audit lab-up lab-down clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -43,6 +43,12 @@ bench: ## Run all benchmarks, or one with BENCH=name, and save the results in ta
 
 build: ## Build the frontend and the quorate binary (BUILD=release: optimized build)
 	end2end/setup/build.sh $(BUILD)
+
+dist: ## Build a release tarball, .deb and .rpm with checksums in target/dist
+	end2end/setup/tools.sh nfpm
+	end2end/setup/build.sh release
+	rm -rf target/dist
+	server/package/package.sh target/release/quorate
 
 lint: ## Run rustfmt, shellcheck, ESLint, tsc and clippy without building
 	end2end/setup/lint.sh

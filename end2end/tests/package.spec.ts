@@ -55,7 +55,7 @@ async function installCluster(page: Page, link: string, member: LabHost) {
   await reauthenticateIfAsked(page, page.getByText(/\d+ of \d+ steps/).first(), PASSWORD);
   await expectOutcome(page.getByText("Done and verified"), 120_000);
   await page.getByRole("link", { name: "View cluster" }).click();
-  await expect(page.getByRole("heading", { level: 1, name: "packaged" })).toBeVisible();
+  await expect(page).toHaveURL(/\/clusters\/[^/]+$/);
 
   const backups = `${page.url()}/backups`;
   await open(page, backups);

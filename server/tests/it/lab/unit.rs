@@ -17,11 +17,11 @@ async fn put(lab: &Lab, host: &LabHost, path: &str, mode: &str, content: &[u8]) 
     assert!(output.status.success(), "{path}: {output:?}");
 }
 
-/// The commands of the manual's "Install as a service", for this host: without building, and with a certificate that is made where an
-/// operator would put theirs.
+/// The commands of the manual's "Install without a package", for this host: without building, and with a certificate
+/// that is made where an operator would put theirs.
 fn manual(address: &str) -> String {
     let text = include_str!("../../../../docs/installation.md");
-    let section = text.split_once("## Install as a service").expect("the section").1;
+    let section = text.split_once("## Install without a package").expect("the section").1;
     let block = section.split_once("```sh\n").and_then(|(_, rest)| rest.split_once("```")).expect("its commands").0;
     let commands: Vec<&str> = block.lines().collect();
     assert!(commands[0].starts_with("make build ") && commands[1].contains(" /usr/local/bin/quorate"), "{block}");
