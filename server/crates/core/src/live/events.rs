@@ -35,6 +35,14 @@ pub(super) fn tells_something(view: &ClusterView) -> bool {
     view.members.iter().any(asked)
 }
 
+/// Whether `next` names a new leader in the term of the previous leader. etcd reports the term of the last applied
+/// entry, so a new leader is visible shortly before its term is.
+pub(super) fn term_lags(previous: &ClusterView, next: &ClusterView) -> bool {
+    let leaders = last_leader(previous).zip(leader(&next.members));
+    previous.cluster_id_hex == next.cluster_id_hex
+        && leaders.is_some_and(|((old, old_term), (id, term))| term == old_term && old != id)
+}
+
 fn push(happened: &mut Vec<NewEvent>, kind: ClusterEventKind, text: String) {
     happened.push(NewEvent { kind, text });
 }

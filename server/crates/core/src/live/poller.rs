@@ -9,7 +9,7 @@ mod tests;
 use super::{
     Endpoints, MemberAddress,
     assemble::{Answer, Known, Lead, NOT_ASKED, Scene, Seat, assemble, leader},
-    events::{events, tells_something},
+    events::{events, tells_something, term_lags},
     hub::Hub,
     link::Link,
     pace::{due, tick},
@@ -44,6 +44,8 @@ const PATIENCE: Duration = Duration::from_millis(200);
 const FIRST_PATIENCE: Duration = Duration::from_millis(1_100);
 /// How old the member list may get while nothing hints at a change.
 const LIST_AGE: Duration = Duration::from_secs(3);
+/// How long events wait for the term of a new leader. A manually restored cluster can keep the previous term.
+const TERM_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What others tell about a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -79,6 +81,8 @@ pub(super) struct Poller {
     previous: Option<Arc<ClusterView>>,
     /// The last view that told something: what happened is reckoned from there.
     telling: Option<Arc<ClusterView>>,
+    /// Since when the views name a new leader in the previous leader's term.
+    term_lags_since: Option<Instant>,
     leaderless_since: Option<Timestamp>,
     lead: Option<Lead>,
     /// Views in a row in which nobody answered.
@@ -147,6 +151,7 @@ impl Poller {
             asks: JoinSet::new(),
             list: ListState::default(),
             telling: previous.clone(),
+            term_lags_since: None,
             previous,
             leaderless_since: None,
             lead: None,
@@ -440,7 +445,11 @@ impl Poller {
 
     fn tell(&mut self, view: ClusterView, at: Timestamp) {
         let view = Arc::new(view);
-        let before = if tells_something(&view) { self.telling.replace(view.clone()) } else { None };
+        // Without this delay, one election is reported twice: with the previous term, and then with its own.
+        let lags = self.telling.as_ref().is_some_and(|before| term_lags(before, &view));
+        self.term_lags_since = if lags { self.term_lags_since.or(Some(Instant::now())) } else { None };
+        let deferred = self.term_lags_since.is_some_and(|since| since.elapsed() < TERM_PATIENCE);
+        let before = if tells_something(&view) && !deferred { self.telling.replace(view.clone()) } else { None };
         let happened = before.map(|before| events(&before, &view)).unwrap_or_default();
         self.hub.publish(view.clone());
         if !happened.is_empty() {

@@ -39,6 +39,16 @@ fn a_killed_leader_is_one_loss_one_election() {
 }
 
 #[test]
+fn a_new_leader_in_the_previous_term_is_a_lagging_term() {
+    let mut stage = running();
+    let leaderless = stage.step(250, &[REFUSED, no_leader(5), no_leader(5)]);
+    assert!(term_lags(&leaderless, &stage.step(250, &[REFUSED, no_leader(5), says(5, 3)])));
+    let elected = stage.step(250, &[REFUSED, says(5, 3), says(6, 3)]);
+    assert!(!term_lags(&leaderless, &elected));
+    assert!(!term_lags(&elected, &elected));
+}
+
+#[test]
 fn a_change_between_two_ticks_is_still_told_once() {
     let mut stage = running();
     assert_eq!(
