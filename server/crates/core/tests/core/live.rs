@@ -134,7 +134,8 @@ async fn a_well_cluster_is_seen_whole_and_without_events() {
         assert!(member.status.as_ref().is_some_and(|s| s.version == VERSION && s.revision.0 > 0));
     }
     assert_eq!(view.leader, theatre.etcd.status(0).await.expect("status").status.leader);
-    assert_eq!(view.tick_millis, 5000, "nobody looks");
+    // One late answer shortens the tick of its view.
+    theatre.view("nobody looks", |v| v.tick_millis == 5000).await;
     assert_eq!(*theatre.memory.events.lock().expect("lock"), []);
     theatre.live.close().await;
 }
