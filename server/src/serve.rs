@@ -262,9 +262,8 @@ fn dress(
         return tls::Listener::plain(listener).map_err(failed);
     };
     let config = certificates.config()?;
+    let keep = Arc::clone(&certificates).keep_fresh(console.clone(), url.clone());
     certificates.announce(console, &url);
-    let (console, fresh) = (console.clone(), url.clone());
-    let keep = async move { certificates.keep_fresh(console, fresh).await };
     tokio::spawn(stop.clone().run_until_cancelled_owned(keep));
     tls::Listener::tls(listener, config, url.to_string()).map_err(failed)
 }

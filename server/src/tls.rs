@@ -25,7 +25,7 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// How often it is looked whether the files changed.
 const LOOK: Duration = Duration::from_secs(2);
@@ -33,6 +33,9 @@ const LOOK: Duration = Duration::from_secs(2);
 const REMIND: Duration = Duration::from_secs(24 * 3600);
 /// From so many days before its end on.
 const REMIND_DAYS: i64 = 14;
+
+/// Inode, modification time and size of the certificate file and the key file.
+type Mark = [Option<(u64, i64, i64, u64)>; 2];
 
 /// Why a certificate cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -128,7 +131,7 @@ impl Certificates {
     }
 
     /// What tells one state of the files from another.
-    fn mark(&self) -> [Option<(u64, i64, i64, u64)>; 2] {
+    fn mark(&self) -> Mark {
         [&self.certificate, &self.key].map(|path| {
             let meta = std::fs::metadata(path).ok()?;
             Some((meta.ino(), meta.mtime(), meta.mtime_nsec(), meta.size()))
@@ -158,9 +161,14 @@ impl Certificates {
     }
 
     /// Takes new files over when they change, or when the process is told to by SIGHUP, and says when the end comes near.
-    pub async fn keep_fresh(&self, console: Console, url: PublicUrl) {
-        let mut hang_up = signal(SignalKind::hangup()).ok();
-        let (mut known, mut said) = (self.mark(), tokio::time::Instant::now());
+    pub fn keep_fresh(self: Arc<Self>, console: Console, url: PublicUrl) -> impl Future<Output = ()> {
+        // Before the first poll: until then, SIGHUP would terminate the process and a file change would be missed.
+        let (hang_up, known) = (signal(SignalKind::hangup()).ok(), self.mark());
+        async move { self.watch(console, url, hang_up, known).await }
+    }
+
+    async fn watch(&self, console: Console, url: PublicUrl, mut hang_up: Option<Signal>, mut known: Mark) {
+        let mut said = tokio::time::Instant::now();
         let mut renewals = Renewals::default();
         loop {
             let told = async {
