@@ -198,8 +198,11 @@ async fn open_streams_do_not_hold_up_the_end() {
     let hello = events.chunk().await.expect("read").expect("a message");
     assert!(String::from_utf8_lossy(&hello).contains("hello"), "{hello:?}");
     site.app.stop.cancel();
-    let ended = tokio::time::timeout(Duration::from_secs(5), &mut site.app.served).await;
-    assert!(ended.is_ok(), "it takes longer than five seconds");
-    assert!(TcpStream::connect(site.app.address).await.is_err(), "nobody listens any more");
+    let ended = tokio::time::timeout(Duration::from_secs(5), async {
+        (&mut site.app.served).await.expect("the server ended");
+        // The aborted accept task owns the socket, and another worker thread may drop it later.
+        until(PATIENCE, "nobody listens any more", async || TcpStream::connect(site.app.address).await.is_err()).await;
+    });
+    assert!(ended.await.is_ok(), "it takes longer than five seconds");
     drop(idle);
 }
