@@ -147,6 +147,7 @@ async fn a_scraper_reads_what_is_known_of_every_cluster() {
     let has = async |line: &str| keys.metrics().await.lines().any(|is| is == line);
     until("all answer", async || has("quorate_cluster_members{cluster=\"orders\",state=\"answering\"} 3").await).await;
     until("backups are known", async || has("quorate_cluster_backup_missing{cluster=\"orders\"} 1").await).await;
+    // The view lags behind finished operations, and a slow member or an election changes it for a moment.
     for line in [
         "quorate_clusters 1",
         "quorate_operations_unfinished 0",
@@ -155,7 +156,7 @@ async fn a_scraper_reads_what_is_known_of_every_cluster() {
         "quorate_cluster_health{cluster=\"orders\",level=\"healthy\"} 1",
         "quorate_cluster_maintenance{cluster=\"orders\"} 0",
     ] {
-        assert!(has(line).await, "no {line} in\n{}", keys.metrics().await);
+        until(line, async || has(line).await).await;
     }
     assert!(keys.metrics().await.contains("quorate_http_requests_total"), "the console's own are there, too");
     let hour = json!({"until": keys.now() + HOUR, "reason": "new disks"});
