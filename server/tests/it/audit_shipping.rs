@@ -23,7 +23,7 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
 };
 use tokio_rustls::TlsAcceptor;
 
@@ -32,11 +32,6 @@ const SECRET: &str = "a-secret-of-enough-length";
 
 /// What arrived.
 type Arrived = Arc<Mutex<Vec<String>>>;
-
-/// A port that nobody listens on.
-async fn free() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").await.expect("port").local_addr().expect("address")
-}
 
 /// The newest rows and how sending goes, asked in a way that leaves no row.
 async fn page(app: &App) -> AuditPage {
@@ -68,8 +63,10 @@ fn seqs(arrived: &Arrived) -> Vec<i64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_syslog_server_that_was_down_gets_every_row_in_order() {
-    let address = free().await;
-    let server = format!("tcp://{address}");
+    // Bound but not listening: connections are refused, and no other test can take the port.
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("port");
+    let server = format!("tcp://{}", socket.local_addr().expect("address"));
     let app = App::with(|settings| settings.audit_syslog = Some(server.parse().expect("server"))).await;
     app.add_user("admin", Role::Admin).await;
     until(PATIENCE, "the page says that nothing arrives", async || {
@@ -80,7 +77,7 @@ async fn a_syslog_server_that_was_down_gets_every_row_in_order() {
     // Nobody waited for it meanwhile.
     app.add_user("otto", Role::Viewer).await;
 
-    let (listener, arrived) = (TcpListener::bind(address).await.expect("the same port"), Arrived::default());
+    let (listener, arrived) = (socket.listen(16).expect("the same port"), Arrived::default());
     let into = Arc::clone(&arrived);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
