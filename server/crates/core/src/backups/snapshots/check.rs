@@ -10,6 +10,7 @@ use crate::{
 };
 use quorate_domain::{
     Problem, ProblemKind, SnapshotId,
+    live::LiveMessage,
     snapshots::{Manifest, Origin, Snapshot, SnapshotState},
     wide::Wide,
 };
@@ -65,7 +66,10 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         tx.fail_snapshot(id, BEING_CHECKED).await?;
         AuditDraft::by(permit.actor(), "snapshot.check", &row.name).write(&mut tx, self.clock.now()).await?;
+        // Read and published before the task starts, so that the task's result cannot come first.
+        let begun = tx.snapshot(id).await?.ok_or_else(|| CoreError::not_found("snapshot", id))?;
         tx.commit().await?;
+        self.publish(LiveMessage::Snapshot { snapshot: Box::new(begun.clone()) });
         let (service, stop) = (self.clone(), self.stop.clone());
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             let _reading = reading;
@@ -77,7 +81,7 @@ impl Backups {
                 );
             }
         }));
-        self.tell_snapshot(id).await
+        Ok(begun)
     }
 
     async fn check(&self, row: &Snapshot, place: &Place, checking: Checking) -> Result<(), CoreError> {
