@@ -103,6 +103,17 @@ impl Stage {
         row
     }
 
+    /// Waits for the background content check, which reads the snapshot and then rewrites its manifest through a `.part` file.
+    pub async fn verified(&self, row: Snapshot) -> Snapshot {
+        let path = self.vault_dir().join(format!("{}.manifest.json", row.name));
+        until(PATIENCE, "the content check has finished", async || {
+            let manifest = std::fs::read(&path).ok().and_then(|json| serde_json::from_slice::<Manifest>(&json).ok());
+            manifest.is_some_and(|manifest| manifest.snapshot.content.is_some())
+        })
+        .await;
+        row
+    }
+
     pub fn vault_dir(&self) -> PathBuf {
         self.dir.path().join("vault")
     }

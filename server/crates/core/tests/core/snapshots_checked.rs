@@ -52,7 +52,8 @@ async fn checked(stage: &Stage, row: &Snapshot) -> Snapshot {
 #[tokio::test]
 async fn a_disk_that_is_not_mounted_costs_no_snapshot_its_good_name() {
     let stage = Stage::raise(1, 1).await;
-    let (one, other) = (stage.taken().await, stage.taken().await);
+    let one = stage.verified(stage.taken().await).await;
+    let other = stage.verified(stage.taken().await).await;
     let disk = unmounted(&stage);
     let refused = downloads(&stage, &one).await.expect_err("not there");
     assert!(refused.title.contains("Check that the disk is mounted."), "{refused:?}");
@@ -112,7 +113,7 @@ async fn a_vault_without_a_mark_is_known_by_what_is_in_it_and_marked() {
 #[tokio::test]
 async fn a_failed_one_that_is_whole_after_all_is_good_again_and_one_that_is_not_says_why() {
     let stage = Stage::raise(1, 1).await;
-    let row = stage.taken().await;
+    let row = stage.verified(stage.taken().await).await;
     let path = stage.vault_dir().join(&row.name);
     let whole = fs::read(&path).expect("the file");
     fs::write(&path, &whole[..whole.len() - 1]).expect("cut");

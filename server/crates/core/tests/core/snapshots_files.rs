@@ -51,6 +51,15 @@ async fn rows(stage: &Stage) -> usize {
     stage.store.snapshots(&SnapshotFilter::default(), 50).await.expect("rows").len()
 }
 
+/// The stored files, except the `.part` file through which a background content check replaces an existing manifest.
+fn listed(stage: &Stage) -> Vec<String> {
+    let replaces_manifest = |name: &str| {
+        name.strip_suffix(".part")
+            .is_some_and(|of| of.ends_with(".manifest.json") && stage.vault_dir().join(of).exists())
+    };
+    stage.files().into_iter().filter(|name| !replaces_manifest(name)).collect()
+}
+
 #[tokio::test]
 async fn a_download_comes_in_parts_is_told_once_and_is_what_lies_in_the_vault() {
     let stage = Stage::raise(1, 2).await;
@@ -125,7 +134,7 @@ async fn a_foreign_database_tells_which_etcd_it_is_of() {
 async fn an_upload_that_is_cut_or_is_no_database_leaves_nothing() {
     let stage = Stage::raise(1, 2).await;
     let own = stage.taken().await;
-    let (files, whole) = (stage.files(), std::fs::read(stage.vault_dir().join(&own.name)).expect("the file"));
+    let (files, whole) = (listed(&stage), std::fs::read(stage.vault_dir().join(&own.name)).expect("the file"));
     let cut = &whole[..whole.len() / 100 * 99];
     let mut flipped = whole.clone();
     flipped[whole.len() / 2] ^= 1;
@@ -135,11 +144,11 @@ async fn an_upload_that_is_cut_or_is_no_database_leaves_nothing() {
     {
         let refused = brought(&stage, bytes, announced, "orders").await.expect_err("not whole");
         assert_eq!(refused.kind, ProblemKind::Invalid, "{refused:?}");
-        assert_eq!((rows(&stage).await, stage.files()), (1, files.clone()), "{refused:?}");
+        assert_eq!((rows(&stage).await, listed(&stage)), (1, files.clone()), "{refused:?}");
     }
     stage.set_budget(own.bytes.0 + (1 << 20)).await;
     let full = brought(&stage, &whole, None, "orders").await.expect_err("no room");
-    assert_eq!((full.kind, rows(&stage).await, stage.files()), (ProblemKind::Conflict, 1, files));
+    assert_eq!((full.kind, rows(&stage).await, listed(&stage)), (ProblemKind::Conflict, 1, files));
     stage.console.stop().await;
 }
 
@@ -147,10 +156,10 @@ async fn an_upload_that_is_cut_or_is_no_database_leaves_nothing() {
 async fn an_upload_is_cancelled_by_whoever_looks_at_the_list_and_ends_with_the_console() {
     let stage = Stage::raise(1, 2).await;
     let own = stage.taken().await;
-    let (files, whole) = (stage.files(), std::fs::read(stage.vault_dir().join(&own.name)).expect("the file"));
+    let (files, whole) = (listed(&stage), std::fs::read(stage.vault_dir().join(&own.name)).expect("the file"));
     let coming = async || {
         let found = stage.store.snapshots_taking().await.expect("rows").pop();
-        found.filter(|_| stage.files().iter().any(|name| name.ends_with(".part")))
+        found.filter(|_| listed(&stage).iter().any(|name| name.ends_with(".part")))
     };
     let upload = stalled(&stage, &whole[..whole.len() / 2]);
     let row = until_some(PATIENCE, "the upload is on its way", coming).await;
@@ -159,14 +168,14 @@ async fn an_upload_is_cancelled_by_whoever_looks_at_the_list_and_ends_with_the_c
     stage.console.backups.cancel_snapshot(&stage.taking().await, &row.id).await.expect("cancelled");
     let told = upload.await.expect("answered").expect_err("cancelled");
     assert!(told.kind == ProblemKind::Conflict && told.title.contains("was cancelled"), "{told:?}");
-    assert_eq!((rows(&stage).await, stage.files()), (1, files.clone()));
+    assert_eq!((rows(&stage).await, listed(&stage)), (1, files.clone()));
     assert_eq!(stage.audited(&row.name).await, ["snapshot.cancel"]);
     let upload = stalled(&stage, &whole[..whole.len() / 2]);
     until_some(PATIENCE, "the upload is on its way", coming).await;
     stage.console.stop().await;
     let told = upload.await.expect("answered").expect_err("the console stops");
     assert!(told.title.contains("shutting down"), "{told:?}");
-    assert_eq!((rows(&stage).await, stage.files()), (1, files));
+    assert_eq!((rows(&stage).await, listed(&stage)), (1, files));
 }
 
 #[tokio::test]
@@ -178,12 +187,12 @@ async fn a_compressed_snapshot_is_stored_uncompressed_within_the_budget() {
     let stored = brought(&stage, &gzip, Some(gzip.len() as u64), "orders").await.expect("uploaded");
     assert_eq!((stored.bytes, &stored.sha256, stored.sealed_by_etcd), (own.bytes, &own.sha256, Some(true)));
 
-    let files = stage.files();
+    let files = listed(&stage);
     let truncated = brought(&stage, &gzip[..gzip.len() - 4], None, "orders").await.expect_err("truncated");
     assert_eq!(truncated.fields[0].field, "file", "{truncated:?}");
     // The upload never ends, so only the size in the database's header can cause the refusal.
     stage.set_budget(2 * own.bytes.0 + own.bytes.0 / 2).await;
     let full = stalled(&stage, &gzip[..gzip.len() / 4]).await.expect("answered").expect_err("over the budget");
-    assert_eq!((full.kind, rows(&stage).await, stage.files()), (ProblemKind::Conflict, 2, files));
+    assert_eq!((full.kind, rows(&stage).await, listed(&stage)), (ProblemKind::Conflict, 2, files));
     stage.console.stop().await;
 }
