@@ -218,7 +218,9 @@ async fn one_that_was_whole_in_a_bucket_when_the_console_was_killed_is_good_soon
 async fn a_store_that_does_not_answer_at_the_start_leaves_a_row_that_can_be_checked_again() {
     let stage = Stage::raise(1, 1).await;
     let server = Server::start().await;
-    let wire = Wire::to(server.address, 200_000_000, false).await;
+    // The port is released and bound again. On the cluster's own loopback address, no other test can take it in between.
+    let own: SocketAddr = stage.etcd.member(0).client_url().trim_start_matches("http://").parse().expect("an address");
+    let wire = Wire::at(SocketAddr::new(own.ip(), 0), server.address, 200_000_000, false).await;
     let vault = far(&stage, wire.address).await;
     let good = taken(&stage, &vault).await;
     stage.not_ended(&good).await;
