@@ -7,13 +7,14 @@ use crate::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::{
-    net::TcpListener,
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
 };
 use tokio::{
     io::AsyncWriteExt,
+    net::TcpSocket,
     process::{Child, Command},
 };
 
@@ -27,6 +28,7 @@ pub struct App {
     binary: PathBuf,
     data_dir: PathBuf,
     port: u16,
+    _reservation: TcpSocket,
     environment: Vec<(String, String)>,
     child: Option<Child>,
     token: String,
@@ -44,10 +46,12 @@ impl App {
         command(&binary, data_dir, &add, PASSWORD).await;
         let make = ["token", "create", "--name", "tests", "--role", "admin", "--destructive"];
         let token = command(&binary, data_dir, &make, "").await;
+        let reservation = reserve_port();
         let mut app = Self {
             binary,
             data_dir: data_dir.to_owned(),
-            port: free_port(),
+            port: reservation.local_addr().expect("its address").port(),
+            _reservation: reservation,
             environment: environment.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
             child: None,
             token: token.trim().to_owned(),
@@ -286,6 +290,11 @@ async fn command(binary: &Path, data_dir: &Path, args: &[&str], stdin: &str) -> 
     String::from_utf8(output.stdout).expect("text")
 }
 
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr()).expect("a free port").port()
+/// Binds a port without listening on it. The kernel then assigns the port to no other test, even while the console is down. The console
+/// can listen on it because both sockets set `SO_REUSEADDR`.
+fn reserve_port() -> TcpSocket {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("SO_REUSEADDR");
+    socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
+    socket
 }
