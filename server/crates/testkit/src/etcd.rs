@@ -17,7 +17,9 @@ use crate::until::{until, until_some};
 use futures::future::join_all;
 use process::Shape;
 use quorate_domain::MemberId;
-use quorate_etcd::{EtcdError, Material, MemberClient, MemberEndpoint, StatusReply, bootstrap_member_id, etcd_client};
+use quorate_etcd::{
+    Consistency, EtcdError, Material, MemberClient, MemberEndpoint, StatusReply, bootstrap_member_id, etcd_client,
+};
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -81,6 +83,15 @@ impl EtcdCluster {
             })
             .collect();
         let cluster = Self { members, wire, binary, token, ip };
+        // A member serves clients once it has applied its own name and client URLs. Its peers may apply them later.
+        for i in 0..size {
+            let client = cluster.client(i);
+            until(PATIENCE, "all members are published", async || {
+                let list = client.members(Consistency::Serializable, CALL).await;
+                list.is_ok_and(|list| list.members.iter().all(|member| !member.client_urls.is_empty()))
+            })
+            .await;
+        }
         let all: Vec<usize> = (0..size).collect();
         cluster.leader_among(&all).await;
         cluster
