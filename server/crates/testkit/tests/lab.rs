@@ -11,14 +11,19 @@ mod lab {
     const SOON: Duration = Duration::from_secs(20);
 
     /// Whether sshd greets: a frozen host still takes connections, but says nothing.
-    async fn answers(host: &LabHost) -> bool {
+    async fn greets(host: &LabHost, deadline: Duration) -> bool {
         let greeting = async {
             let mut stream = TcpStream::connect((host.address.as_str(), 22)).await.ok()?;
             let mut start = [0; 4];
             stream.read_exact(&mut start).await.ok()?;
             Some(&start == b"SSH-")
         };
-        timeout(Duration::from_secs(1), greeting).await == Ok(Some(true))
+        timeout(deadline, greeting).await == Ok(Some(true))
+    }
+
+    /// With a short deadline, for polling and for hosts that must be silent. A healthy sshd can take longer under load.
+    async fn answers(host: &LabHost) -> bool {
+        greets(host, Duration::from_secs(1)).await
     }
 
     async fn pings(lab: &Lab, from: &LabHost, to: &LabHost) -> bool {
@@ -38,7 +43,7 @@ mod lab {
         let all = Lab::lease(2).await;
         for host in all.hosts() {
             assert!(!all.try_exec(host, "test -e /root/trace").await.status.success(), "{} is not new", host.name);
-            assert!(answers(host).await, "{} is off", host.name);
+            assert!(greets(host, SOON).await, "{} is off", host.name);
             assert!(*host != used || all.host_keys(host) != keys);
         }
     }
@@ -49,7 +54,7 @@ mod lab {
         let [one, two] = lab.hosts() else { unreachable!("two hosts were leased") };
 
         lab.partition(one, &[two]).await;
-        assert!(!pings(&lab, two, one).await && answers(one).await, "partitioned from the other, not from here");
+        assert!(!pings(&lab, two, one).await && greets(one, SOON).await, "partitioned from the other, not from here");
         lab.heal(one).await;
         until(SOON, "the partition to heal", async || pings(&lab, two, one).await).await;
 
@@ -68,7 +73,7 @@ mod lab {
         assert!(!answers(one).await, "powered off, but it answers");
         lab.start(one).await;
         assert!(
-            answers(one).await && lab.try_exec(one, "test -e /root/kept").await.status.success(),
+            greets(one, SOON).await && lab.try_exec(one, "test -e /root/kept").await.status.success(),
             "the disk is lost"
         );
 
