@@ -82,8 +82,7 @@ async fn a_restored_cluster_is_read_as_it_began_though_a_lease_ran_out_since_and
         fill(&etcd.client(0)).await;
         let lease = etcd.client(0).grant_lease(2, CALL).await.expect("a lease");
         let session = Write::Put { key: b"/session".into(), value: b"here".into(), lease: PutLease::Of(lease) };
-        change(&etcd.client(0), vec![session]).await;
-        let taken = content(&etcd.client(0), None).await.expect("content");
+        let revision = change(&etcd.client(0), vec![session]).await;
         let data = etcd.member(0).data_dir();
         let saved = data.with_extension("saved");
         // etcd writes its database out when it ends, and the log holds the rest: so a snapshot, as a console takes it.
@@ -95,6 +94,9 @@ async fn a_restored_cluster_is_read_as_it_began_though_a_lease_ran_out_since_and
             Ok(bytes)
         };
         std::fs::write(&saved, etcd.client(0).call(PATIENCE, &save).await.expect("a snapshot")).expect("written");
+        // After the snapshot and at a fixed revision: under load, reading all keys can outlast the lease.
+        let revision = Wide(u64::try_from(revision).expect("positive"));
+        let taken = content(&etcd.client(0), Some(revision)).await.expect("content");
         etcd.member_mut(0).kill();
         std::fs::remove_dir_all(&data).expect("removed");
         let (name, peer_url) = (etcd.member(0).name(), etcd.member(0).peer_url());
