@@ -18,8 +18,9 @@ async fn a_password_opens_a_login_once_and_the_key_does_from_then_on() {
 
     let wrong = place(&guest, "not-it").await.expect_err("wrong");
     assert!(matches!(&wrong, RemoteError::PasswordRefused { user, .. } if user == "guest"), "{wrong}");
-    let tries =
-        stage.lab.exec(stage.leased(0), "journalctl -q -t sshd | grep -c 'Failed password for guest' || true").await;
+    // journald stores messages asynchronously.
+    let count = "journalctl --sync; journalctl -q -t sshd | grep -c 'Failed password for guest' || true";
+    let tries = stage.lab.exec(stage.leased(0), count).await;
     assert_eq!(tries.trim(), "1", "a wrong password is tried once");
     let untrusted = place(&Target { pinned: vec![], ..guest.clone() }, "lab-guest").await.expect_err("not trusted");
     assert!(matches!(untrusted, RemoteError::HostKeyUnknown { .. }), "{untrusted}");
