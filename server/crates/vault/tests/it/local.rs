@@ -2,7 +2,10 @@
 
 use crate::support::{all, chunks, files, folder, local, names, noise};
 use quorate_domain::VaultId;
-use quorate_testkit::{etcd::PATIENCE, until::until};
+use quorate_testkit::{
+    etcd::PATIENCE,
+    until::{until, until_some},
+};
 use quorate_vault::{Shape, Vault, VaultError, names as named};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
@@ -105,8 +108,18 @@ async fn a_folder_that_others_may_read_is_refused_with_the_command_that_helps() 
 async fn a_snapshot_that_does_not_fit_is_refused_before_its_first_byte() {
     let dir = folder();
     let vault = local(dir.path());
-    let free = vault.room().await.unwrap().expect("a disk").free;
-    let full = vault.writer(NAME, Shape::Snapshot, Some(free)).await.unwrap_err();
+    let free = async || vault.room().await.unwrap().expect("a disk").free;
+    // Other tests share the disk. If one frees space between the measurement and the check, the snapshot does fit.
+    let full = until_some(PATIENCE, "the snapshot is refused", async || {
+        match vault.writer(NAME, Shape::Snapshot, Some(free().await)).await {
+            Ok(writer) => {
+                writer.abandon().await;
+                None
+            }
+            Err(error) => Some(error),
+        }
+    })
+    .await;
     assert!(matches!(&full, VaultError::Full { .. }) && full.to_string().contains("free some space"), "{full}");
     assert_eq!(files(dir.path()), [""; 0]);
 }
