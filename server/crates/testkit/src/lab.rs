@@ -55,7 +55,7 @@ impl LabHost {
     }
 }
 
-/// A lease of lab hosts; dropping it gives them back.
+/// A lease of lab hosts. Dropping it releases them and, unless the test failed, powers them off.
 pub struct Lab {
     hosts: Vec<LabHost>,
     dir: PathBuf,
@@ -209,6 +209,7 @@ impl Lab {
     /// Reinstalls the host: new disk, new host keys; keys that were authorized are gone.
     pub async fn wipe(&self, host: &LabHost) {
         self.on("wipe", host, &[]).await;
+        self.mark_used(host);
     }
 
     async fn on(&self, verb: &str, host: &LabHost, more: &[String]) {
@@ -226,13 +227,31 @@ impl Lab {
             run(&["wipe"].into_iter().chain(used.iter().map(String::as_str)).collect::<Vec<_>>()).await;
         }
         for host in &self.hosts {
-            fs::write(used_file(host.number), self.host_keys(host).join("\n")).expect("the lease folder is writable");
+            self.mark_used(host);
         }
+    }
+
+    /// Makes the next lease wipe the host's current disk.
+    fn mark_used(&self, host: &LabHost) {
+        fs::write(used_file(host.number), self.host_keys(host).join("\n")).expect("the lease folder is writable");
     }
 
     /// Host keys are new with each disk, so they tell whether the note is about this one.
     fn was_used(&self, host: &LabHost) -> bool {
         fs::read_to_string(used_file(host.number)).is_ok_and(|keys| keys == self.host_keys(host).join("\n"))
+    }
+}
+
+impl Drop for Lab {
+    /// A member left running would keep calling its former peers and flood a later test's journals with "cluster ID mismatch".
+    fn drop(&mut self) {
+        // The hosts of a failed test stay up for inspection.
+        if std::thread::panicking() {
+            return;
+        }
+        let numbers: Vec<String> = self.hosts.iter().map(|host| host.number.to_string()).collect();
+        // The next lease wipes these hosts even if this fails.
+        let _ = lab_sh(&["kill"]).args(numbers).as_std_mut().output();
     }
 }
 
