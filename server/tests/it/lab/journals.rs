@@ -30,16 +30,17 @@ async fn journals_are_read_on_from_a_cursor_explained_and_silent_hosts_named() {
                  sed -i 's/^initial-cluster-state.*/initial-cluster-state: new/' /etc/etcd/etcd.conf; \
                  systemctl start --no-block etcd";
     site.lab.exec(broken, spoil).await;
+    // On a loaded machine, warnings about slow requests come first and have explanations too.
+    let is_refusal = |line: &Value| line.to_string().contains("already been bootstrapped");
     let mut since = Value::Null;
     until(PATIENCE, "it says why it does not start", async || {
         since = journals(&format!("?member={}&after={}", broken.name, percent(&cursor))).await;
-        lines(&since[0]).iter().any(|line| !line["explanation"].is_null())
+        lines(&since[0]).iter().any(|line| is_refusal(line) && !line["explanation"].is_null())
     })
     .await;
     let new = lines(&since[0]);
     assert!(new.iter().all(|line| !lines(&own[0]).contains(line)), "only what came after the cursor");
-    let said = new.iter().find(|line| !line["explanation"].is_null()).expect("explained");
-    assert!(said.to_string().contains("already been bootstrapped"), "{said}");
+    let said = new.iter().find(|line| is_refusal(line) && !line["explanation"].is_null()).expect("explained");
     assert_eq!(said["explanation"]["remedy"], "replace_member");
     assert!(new.iter().any(|line| text(&line["text"]).contains("Stopped etcd")), "systemd's lines are there too");
 
