@@ -107,12 +107,15 @@ async fn undo_brings_the_old_key_back_although_hosts_had_let_it_go() {
     let host = &site.lab.hosts()[0];
     let before = site.lab.exec(host, "cat /home/ops/.ssh/authorized_keys").await;
     let old = site.key().await;
-    // Between a look at the operation and the cancel it must not end by itself.
-    site.lab.slow(host, 50).await;
+    // Removing the old key blocks until the cancel has been accepted.
+    let held = "case \"$*\" in */authorized_keys) until [ -e /var/tmp/continue ]; do sleep 0.05; done ;; esac
+        exec /bin/mv \"$@\"";
+    site.lab.fake_program(host, "mv", held).await;
     let operation = site.app.start_operation(KIND, json!({})).await;
     let path = format!("/operations/{operation}");
     site.app.begins(&operation, 2, PATIENCE).await;
     site.app.post(&format!("{path}/cancel"), json!({})).await;
+    site.lab.exec(host, "touch /var/tmp/continue").await;
     let stopped = site.app.rest(&operation, PATIENCE).await;
     assert_eq!((&stopped["summary"]["state"], &stopped["steps"][2]), (&json!("stuck"), &json!("done")), "{stopped}");
     assert_eq!(site.known(host, logins::SUDO, &old).await, 0);
@@ -121,7 +124,6 @@ async fn undo_brings_the_old_key_back_although_hosts_had_let_it_go() {
         .request(Method::DELETE, &format!("/ssh-keys/{}", text(&site.app.get("/ssh-keys").await[0]["id"])), None)
         .await;
     assert_eq!(status, StatusCode::CONFLICT, "the way back needs it");
-    site.lab.heal(host).await;
     site.app.post(&format!("{path}/undo"), json!({})).await;
     let back = site.app.rest(&operation, PATIENCE).await;
     assert_eq!(back["summary"]["state"], "unwound", "{}", back["summary"]);

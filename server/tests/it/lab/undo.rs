@@ -11,9 +11,10 @@ use serde_json::{Value, json};
 
 /// At the beginning of these steps a cancel is asked for, so the operation stops at the boundary after one of them:
 /// with nothing of etcd there, with its files there, with etcd running, and as late as a cancel can surely come.
-const STEPS: [&str; 4] = ["bring_archive", "write_files", "start", LATE];
-/// What is left after this one takes a few round trips only.
-const LATE: &str = "state_existing";
+const STEPS: [&str; 4] = ["bring_archive", "write_files", "start", "state_existing"];
+/// A systemctl that blocks the later step `verify` while /var/tmp/hold exists, so that the install cannot end before the cancel.
+const HELD: &str = "case \"$*\" in 'is-enabled --quiet '*) while [ -e /var/tmp/hold ]; do sleep 0.05; done ;; esac
+exec /usr/bin/systemctl \"$@\"";
 
 /// A fresh host.
 const FRESH: &str = "inactive\n";
@@ -52,11 +53,9 @@ fn asides_of(tokens: &[String]) -> Vec<String> {
 /// Starts an install, asks for cancel as soon as the step of this key begins, and undoes it from wherever it stopped.
 /// Gives the operation's token if etcd was started.
 async fn cancel_and_undo(site: &Site, step: &str) -> Option<String> {
-    let slowed = &site.lab.hosts()[0];
-    if step == LATE {
-        // Between a look at the operation and the cancel it must not end by itself.
-        site.lab.slow(slowed, 50).await;
-    }
+    let held = &site.lab.hosts()[0];
+    site.lab.fake_program(held, "systemctl", HELD).await;
+    site.lab.exec(held, "touch /var/tmp/hold").await;
     let operation = site.app.start_operation("install_cluster", site.install_params("demo")).await;
     let path = format!("/operations/{operation}");
     let plan = site.app.get(&path).await["plan"].take();
@@ -68,12 +67,10 @@ async fn cancel_and_undo(site: &Site, step: &str) -> Option<String> {
     .await;
     let (status, body) = site.app.request(Method::POST, &format!("{path}/cancel"), Some(json!({}))).await;
     assert!(status.is_success(), "in {step}: {status} {body}");
+    site.lab.exec(held, "rm /var/tmp/hold").await;
     let stopped = site.app.rest(&operation, PATIENCE).await;
     assert_eq!(stopped["summary"]["state"], "stuck", "in {step}: {}", stopped["summary"]);
     assert_eq!(stopped["steps"][at], "done", "a cancel waits for the boundary: {}", stopped["steps"]);
-    if step == LATE {
-        site.lab.heal(slowed).await;
-    }
     site.app.post(&format!("{path}/undo"), json!({})).await;
     let back = site.app.rest(&operation, PATIENCE).await;
     assert_eq!(back["summary"]["state"], "unwound", "from {step}: {}", back["summary"]);
