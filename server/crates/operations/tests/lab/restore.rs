@@ -16,12 +16,15 @@ pub(super) async fn damaged() -> World {
     for n in 0..5 {
         world.etcdctl(&format!("put app/{n} value-{n}")).await;
     }
-    let lease = world.etcdctl("lease grant 5 | cut -d ' ' -f 2").await;
+    // Taking the snapshot can take longer than the TTL, so the lease is renewed until it is revoked.
+    let grant = "id=$(etcdctl lease grant 5 | cut -d ' ' -f 2) \
+                 && systemd-run --quiet --remain-after-exit --unit=keep-alive etcdctl lease keep-alive $id && echo $id";
+    let lease = world.lab.exec(&world.lab.hosts()[0], grant).await;
     let lease = lease.trim();
     world.etcdctl(&format!("put session here --lease={lease}")).await;
     let taken = world.take().await;
     assert_eq!(taken.content.map(|content| content.keys), Some(Wide(6)), "the session is in it");
-    world.etcdctl(&format!("lease revoke {lease}")).await;
+    world.etcdctl(&format!("lease revoke {lease} && systemctl stop keep-alive")).await;
     world.etcdctl("del app/ --prefix").await;
     world.etcdctl("put later written-after-the-snapshot").await;
     world
