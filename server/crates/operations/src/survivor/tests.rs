@@ -59,10 +59,11 @@ async fn a_live_and_a_killed_members_directory_say_what_it_said_itself() {
         let said = cluster.status(0).await.expect("status");
         let (status, number) = (said.status, format!("{:x}", said.cluster_id));
         let data = cluster.member(0).data_dir();
-        // etcd writes its database ten times a second.
+        // etcd writes its database ten times a second. It answers a write before it updates the applied index, so the
+        // commit index is compared.
         let live = until_some(PATIENCE, "the database has the log", async || {
             let seen = remains(&data).await;
-            (seen.consistent_index == Some(status.raft_applied)).then_some(seen)
+            (seen.consistent_index == Some(status.raft_index)).then_some(seen)
         })
         .await;
         assert_eq!((live.revision, &live.etcd_cluster), (Some(status.revision), &number), "{version}");
