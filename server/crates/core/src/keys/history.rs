@@ -197,10 +197,13 @@ impl Keys {
                 }
             }
         };
-        match timeout_at(Instant::now() + within, listening).await {
-            Err(_) | Ok(Err(WatchEnd::Compacted(_))) => Ok(None),
-            Ok(Err(WatchEnd::Broken(error))) => Err(Unread::Etcd(error).into()),
-            Ok(Ok(())) => Ok(Some(told(heard, room))),
+        let deadline = Instant::now() + within;
+        // `timeout_at` polls the watch before the timer, so it also returns a result that arrived after the deadline.
+        let ended = timeout_at(deadline, listening).await.ok().filter(|_| Instant::now() < deadline);
+        match ended {
+            None | Some(Err(WatchEnd::Compacted(_))) => Ok(None),
+            Some(Err(WatchEnd::Broken(error))) => Err(Unread::Etcd(error).into()),
+            Some(Ok(())) => Ok(Some(told(heard, room))),
         }
     }
 }
