@@ -10,6 +10,7 @@ use quorate_domain::{
     plan::{PlanRequest, PlanView, StartOutcome, StartRequest},
 };
 use quorate_etcd::Range;
+use quorate_keys::bulk::BATCH_KEYS;
 use quorate_testkit::{
     etcd::{CALL, EtcdCluster, PATIENCE},
     until::{until, until_some},
@@ -144,7 +145,10 @@ async fn an_import_stops_between_two_batches_and_its_undo_takes_back_what_it_wro
     let plan = plan(&stage, &Actor::cli(), "import_keys", params).await.expect("a plan");
     let id = start(&stage, &plan).await;
 
-    // It is in the second step once that says how far it is; two hundred batches take much longer than a press.
+    // The first progress report precedes the second batch. Pausing etcd keeps the import from finishing before the cancel.
+    let second_batch = format!("/in/{BATCH_KEYS:05}");
+    until(PATIENCE, "the second batch is written", async || stage.value(&second_batch).await.is_some()).await;
+    stage.etcd.member(0).pause();
     let view = stage.permit::<act::ViewOperations>(&Actor::cli(), Scope::Global).await;
     until_some(PATIENCE, "the keys are being written", async || {
         let lines = stage.console.operations.output(&view, &id, 0).await.expect("output");
@@ -152,6 +156,7 @@ async fn an_import_stops_between_two_batches_and_its_undo_takes_back_what_it_wro
     })
     .await;
     stage.console.operations.steer(&Actor::cli(), &id, Choice::Cancel).await.expect("cancelled");
+    stage.etcd.member(0).resume();
     let detail = ended(&stage, &id).await;
     assert_eq!((detail.summary.state, detail.steps[1]), (OperationState::Stuck, StepState::Stopped));
     assert!(detail.choices.contains(&Choice::Undo) && detail.choices.contains(&Choice::Retry), "{:?}", detail.choices);
