@@ -5,6 +5,7 @@ use crate::support::until;
 use quorate_domain::Role;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 impl Keys {
@@ -90,8 +91,13 @@ async fn a_foreign_file_comes_in_and_one_that_is_cut_at_its_end_leaves_nothing()
     until("the upload is on its way", async || keys.rows().await == 3).await;
     drop(line);
     until("nothing is left of it", async || keys.rows().await == 2).await;
-    let files = std::fs::read_dir(keys.app.data_dir().join("vault")).expect("the vault").count();
-    assert_eq!(files, 5, "two databases, their manifests, and the mark of the vault");
+    // A background content check replaces a manifest through a `.part` file; the two count as one file.
+    let files: BTreeSet<String> = std::fs::read_dir(keys.app.data_dir().join("vault"))
+        .expect("the vault")
+        .map(|entry| entry.expect("an entry").file_name())
+        .map(|name| name.to_string_lossy().replace(".manifest.json.part", ".manifest.json"))
+        .collect();
+    assert_eq!(files.len(), 5, "two databases, their manifests, and the mark of the vault");
     let broken =
         keys.request(Role::Admin, Method::POST, "/snapshots").body(vec![0; 5000]).send().await.expect("answer");
     assert_eq!(broken.status(), StatusCode::UNPROCESSABLE_ENTITY);
@@ -122,12 +128,15 @@ async fn a_list_goes_on_behind_what_is_deleted_and_a_failed_one_is_good_again_on
     let bad: Value = bad.json().await.expect("json");
     assert_eq!(bad["fields"][0]["field"], "after");
 
+    // A background content check that read the truncated file could mark the snapshot as failed after its repair.
+    let path = format!("/snapshots/{}", id(&all[1]));
+    until("its content is verified", async || !keys.json(Method::GET, &path, Value::Null).await["content"].is_null())
+        .await;
     let file = keys.app.data_dir().join("vault").join(all[1]["name"].as_str().expect("a name"));
     let whole = std::fs::read(&file).expect("the file");
     std::fs::write(&file, &whole[..whole.len() - 1]).expect("cut");
     assert_eq!(keys.file(Method::GET, &all[1], &[]).await.status(), StatusCode::CONFLICT);
     std::fs::write(&file, &whole).expect("whole again");
-    let path = format!("/snapshots/{}", id(&all[1]));
     assert_eq!(keys.json(Method::GET, &path, Value::Null).await["state"], "failed");
     let check = keys.request(Role::Admin, Method::POST, &format!("{path}/check")).send().await.expect("answer");
     assert_eq!(check.status(), StatusCode::ACCEPTED);
