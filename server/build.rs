@@ -1,8 +1,70 @@
-//! Has the binary built anew when the site was: new files in an embedded directory are not seen otherwise. The empty
-//! directory is made because a watched path that is missing would mean building anew every time.
+//! Provides the site (WebAssembly, stylesheet and static files) that the binary embeds.
+//!
+//! In a checkout, `make build` has written it to `target/site`. `cargo install --git` runs no such step and ignores
+//! `.cargo/config.toml`, so this script builds the site then.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+const WASM: &str = "wasm32-unknown-unknown";
 
 fn main() {
-    println!("cargo:rerun-if-changed=build.rs");
-    println!("cargo:rerun-if-changed=../target/site");
-    let _ = std::fs::create_dir_all("../target/site");
+    println!("cargo::rerun-if-changed=build.rs");
+    let top = Path::new(&variable("CARGO_MANIFEST_DIR")).join("..");
+    // Set by `.cargo/config.toml`. Hydration fails unless the server and the WebAssembly agree on it.
+    let configured = env::var_os("CARGO_CFG_ERASE_COMPONENTS").is_some();
+    match if configured { prebuilt_site(&top) } else { build_site(&top) } {
+        Ok(site) => println!("cargo::rustc-env=QUORATE_SITE={}", site.display()),
+        Err(message) => println!("cargo::error={message}"),
+    }
+}
+
+fn variable(name: &str) -> String {
+    env::var(name).unwrap_or_else(|error| panic!("{name}: {error}"))
+}
+
+fn prebuilt_site(top: &Path) -> Result<PathBuf, String> {
+    let site = top.join("target/site");
+    println!("cargo::rerun-if-changed={}", site.display());
+    // Cargo would rebuild every time if the watched path were missing.
+    fs::create_dir_all(&site).map_err(|error| format!("cannot create {}: {error}", site.display()))?;
+    if variable("PROFILE") == "release" && !site.join("pkg/quorate.wasm").exists() {
+        return Err("target/site has no WebAssembly or stylesheet. Run `make build BUILD=release`.".into());
+    }
+    Ok(site)
+}
+
+fn build_site(top: &Path) -> Result<PathBuf, String> {
+    for input in ["app", "public", "style", "server/crates/domain", "Cargo.lock"] {
+        println!("cargo::rerun-if-changed={}", top.join(input).display());
+    }
+    let library = Command::new(variable("RUSTC")).args(["--print", "target-libdir", "--target", WASM]).output();
+    if !library.is_ok_and(|output| Path::new(String::from_utf8_lossy(&output.stdout).trim()).exists()) {
+        return Err(format!("The Rust target {WASM} is not installed. Run `rustup target add {WASM}`."));
+    }
+    let out = PathBuf::from(variable("OUT_DIR"));
+    let (target, site) = (out.join("target"), out.join("site"));
+    let cargo = |args: &[&str]| {
+        let mut command = Command::new(variable("CARGO"));
+        // The outer build has locked its own directories, and its flags are for the server's platform.
+        command.env("CARGO_TARGET_DIR", &target).env("CARGO_BUILD_BUILD_DIR", &target);
+        command.env("CARGO_ENCODED_RUSTFLAGS", "").env_remove("CARGO_BUILD_TARGET");
+        command.current_dir(top).arg("--locked").args(args);
+        command
+    };
+    let profile = if variable("PROFILE") == "release" { "wasm-release" } else { "wasm-dev" };
+    run(&mut cargo(&["build", "--package", "quorate-frontend", "--target", WASM, "--profile", profile]))?;
+    let wasm = target.join(WASM).join(profile).join("quorate_frontend.wasm");
+    run(cargo(&["run", "--package", "quorate-bundle", "--"]).arg("--wasm").arg(wasm).arg("--site").arg(&site))?;
+    Ok(site)
+}
+
+fn run(command: &mut Command) -> Result<(), String> {
+    let status = command.status().map_err(|error| format!("cannot run cargo: {error}"))?;
+    // Cargo shows the output of a build script only if the script exits with an error.
+    assert!(status.success(), "{command:?} failed: {status}");
+    Ok(())
 }

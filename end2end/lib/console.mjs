@@ -54,10 +54,10 @@ export const createToken = (dataDir, name, role) =>
 export const newPassword = () => `q-${randomBytes(12).toString("base64url")}`;
 
 /** Starts `quorate serve` and waits until it is ready. `log` gets its output. */
-export async function startConsole({ dataDir, port, log = "inherit", args = [], env = {} }) {
+export async function startConsole({ dataDir, port, log = "inherit", args = [], env = {}, binary = BINARY }) {
   port ??= await anyPort();
   const url = `http://127.0.0.1:${port}`;
-  const child = spawn(BINARY, ["serve", "--data-dir", dataDir, "--listen", `127.0.0.1:${port}`, ...args], {
+  const child = spawn(binary, ["serve", "--data-dir", dataDir, "--listen", `127.0.0.1:${port}`, ...args], {
     stdio: ["ignore", log, log],
     // A group of its own: a terminal's Ctrl-C goes to whoever started it, who then stops it once and in order.
     detached: true,

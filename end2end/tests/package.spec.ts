@@ -1,9 +1,9 @@
-// The packages: the .deb runs a working console on a lab host, and its upgrade and removal keep the data and the master key.
+// Installation: the .deb and `cargo install --git` give a working console. Upgrade and removal keep the data and the master key.
 import type { Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { BINARY, TOP } from "../lib/console.mjs";
+import { BINARY, TOP, startConsole } from "../lib/console.mjs";
 import { MIRROR, authorize, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test, type LabHost } from "./fixtures";
 import { expectOutcome, hydrated, live, open, reauthenticateIfAsked } from "./steps";
@@ -133,6 +133,22 @@ test("the .deb runs a console that installs a cluster, and upgrade and removal k
     sh(`test ! -e ${KEY}`);
   });
   expect(sh("journalctl --unit quorate --no-pager --output cat | grep 'panicked at' || true")).toBe("");
+});
+
+test("cargo install --git produces a complete console @soak", async ({ page, wipedHosts, expectedTrouble }) => {
+  test.setTimeout(3 * 3_600_000); // includes a release build
+  expectedTrouble.push(...refusal(401, "/rpc/"), ...refusal(403, "/rpc/"));
+  const binary = run(`${TOP}end2end/setup/git-install.sh`).trim();
+  const dataDir = `${directory}/data`;
+  const server = await startConsole({ binary, dataDir, log: "ignore", env: { QUORATE_ETCD_DOWNLOAD_URL: MIRROR } });
+  try {
+    await expect.poll(() => existsSync(`${dataDir}/setup-code`)).toBe(true);
+    await installCluster(page, readFileSync(`${dataDir}/setup-code`, "utf8").trim(), wipedHosts[0]);
+    await expect(page.locator("body")).toHaveCSS("margin", "0px"); // the stylesheet is embedded
+    await page.goto("about:blank");
+  } finally {
+    await server.stop();
+  }
 });
 
 test("the .rpm and the tarball have the expected contents and checksums @soak", () => {

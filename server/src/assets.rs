@@ -8,7 +8,7 @@ use rust_embed::{EmbeddedFile, RustEmbed};
 use std::collections::HashMap;
 
 #[derive(RustEmbed)]
-#[folder = "$CARGO_MANIFEST_DIR/../target/site"]
+#[folder = "$QUORATE_SITE"]
 #[allow_missing = true]
 struct Site;
 
@@ -18,6 +18,10 @@ pub fn is_asset(path: &str) -> bool {
 }
 
 fn key(path: &str) -> Option<&str> {
+    // Leptos requests this name when it was compiled without `LEPTOS_OUTPUT_NAME`, as by `cargo install --git`.
+    if path == "/pkg/quorate_bg.wasm" {
+        return Some("pkg/quorate.wasm");
+    }
     path.strip_prefix('/').filter(|key| !key.is_empty() && !key.ends_with(".br") && !key.ends_with(".gz"))
 }
 
