@@ -133,7 +133,7 @@ async fn an_imported_key_is_sealed_chosen_and_kept_while_hosts_are_entered_with_
     let path = format!("/ssh-keys/{}", key["id"].as_str().expect("id"));
     let (status, problem) = ask(Method::DELETE, &path, Value::Null).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
-    assert!(problem["title"].as_str().is_some_and(|title| title.contains("one is using this SSH key")), "{problem}");
+    assert!(problem["title"].as_str().is_some_and(|title| title.contains("This SSH key is used by one")), "{problem}");
     let host = format!("/hosts/{}", rows[0]["id"].as_str().expect("id"));
     let edit = |key: Value| json!({"name": "one", "target": "root@127.0.0.1:9", "elevation": "root", "key": key});
     let (status, problem) = ask(Method::PUT, &host, edit(json!("sk-none"))).await;

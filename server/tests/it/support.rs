@@ -60,6 +60,8 @@ impl App {
         let shared: Arc<dyn Clock> = Arc::new(clock.clone());
         programs_for_console(dir.path(), VERSION);
         let mut config = Config::new(dir.path().to_owned());
+        // Tests must not download releases from the internet.
+        config.etcd_download_url = "http://127.0.0.1:1".into();
         config.audit_sinks = settings.audit_sinks().expect("sinks");
         // Only keys in the environment, so that no test contacts a metadata service.
         let environment = [

@@ -312,7 +312,7 @@ async fn a_token_s_role_is_at_most_its_owner_s_in_the_clusters_that_were_chosen(
     assert!(make(Role::Admin, &[here]).await.is_err(), "an operator at most there");
     for bad in [vec![other.as_str()], vec!["c-none"], vec![here, here]] {
         let error = make(Role::Viewer, &bad).await.expect_err("refused").to_string();
-        assert!(error.contains("cluster"), "{error}");
+        assert!(error.to_lowercase().contains("cluster"), "{error}");
     }
     let token = make(Role::Operator, &[here]).await.expect("token").1;
     let put_with = async |token: &str| {

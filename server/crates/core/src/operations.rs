@@ -166,9 +166,10 @@ impl Operations {
     ) -> Result<OperationDetail, CoreError> {
         let row = self.operation_for(permit, id).await?;
         let mut plan: PlanView = stored(&row.view_json)?;
-        let output = self.store.output(id, 0, OUTPUT_MAX).await?;
         let whole = self.store.operation_with_log(id).await?;
         let (summary, log) = whole.ok_or_else(|| CoreError::not_found("operation", id))?;
+        // After the state, so that a finished operation has all its output.
+        let output = self.store.output(id, 0, OUTPUT_MAX).await?;
         let (class, soaked) = (row.class, summary.soaked);
         let progress = Progress::replay(row.step_count as usize, &log).map_err(CoreError::internal)?;
         // Whoever takes it over gets what is left: what is done would stop members that serve.

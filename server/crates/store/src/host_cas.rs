@@ -129,7 +129,10 @@ impl Tx {
     pub async fn delete_host_ca(&mut self, id: &HostCaId) -> Result<()> {
         let by_it = |trust: &Trust| matches!(trust, Trust::Trusted { ca: Some(ca), .. } if ca == id);
         if let Some(host) = self.hosts().await?.into_iter().find(|host| by_it(&host.trust)) {
-            return Err(StoreError::Conflict { field: "", what: format!("{} is trusted through this CA", host.name) });
+            return Err(StoreError::Conflict {
+                field: "",
+                what: format!("host {} is trusted through this CA", host.name),
+            });
         }
         let query = sqlx::query("DELETE FROM host_cas WHERE id = ?").bind(id.as_str());
         self.change(query, "removing a host CA", || StoreError::not_found("host CA", id)).await

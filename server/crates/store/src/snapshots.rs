@@ -418,7 +418,7 @@ impl Tx {
         let row = self.snapshot(id).await?.ok_or_else(|| StoreError::not_found("snapshot", id))?;
         if row.protected || row.state == SnapshotState::Taking {
             let why = if row.protected { "is protected" } else { "is still in progress" };
-            return Err(StoreError::Conflict { field: "", what: format!("{} {why}", row.name) });
+            return Err(StoreError::Conflict { field: "", what: format!("snapshot {} {why}", row.name) });
         }
         let query = sqlx::query("DELETE FROM snapshots WHERE id = ?").bind(id.as_str());
         self.change_snapshot(query, id).await

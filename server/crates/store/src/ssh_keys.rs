@@ -149,7 +149,7 @@ impl Tx {
         let used: Vec<&str> =
             hosts.iter().filter(|host| host.key.as_ref() == Some(id)).map(|host| host.name.as_str()).collect();
         if !used.is_empty() {
-            let what = format!("{} using this SSH key: select another key for each host first", are(&used));
+            let what = format!("this SSH key is used by {}: select another key for each host first", used.join(", "));
             return Err(StoreError::Conflict { field: "", what });
         }
         self.part().await?;
@@ -168,8 +168,4 @@ impl Tx {
         .await;
         self.end_part(result).await
     }
-}
-
-fn are(names: &[&str]) -> String {
-    format!("{} {}", names.join(", "), if names.len() == 1 { "is" } else { "are" })
 }

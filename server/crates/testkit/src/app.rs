@@ -70,6 +70,8 @@ impl App {
         let child = Command::new(&self.binary)
             .args(["serve", "--listen", &format!("127.0.0.1:{}", self.port), "--data-dir"])
             .arg(&self.data_dir)
+            // Tests must not download releases from the internet.
+            .env("QUORATE_ETCD_DOWNLOAD_URL", "http://127.0.0.1:1")
             .envs(self.environment.iter().map(|(k, v)| (k, v)))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("log file"))

@@ -191,11 +191,6 @@ impl Lab {
         self.on("unplug", host, &[]).await;
     }
 
-    /// Delays each packet of the host by so many milliseconds each way.
-    pub async fn slow(&self, host: &LabHost, millis: u32) {
-        self.on("slow", host, &[millis.to_string()]).await;
-    }
-
     /// Takes logins on so many ports from 3001 on, too, as if the host were many.
     pub async fn more_ports(&self, host: &LabHost, ports: u16) {
         self.on("ports", host, &[ports.to_string()]).await;

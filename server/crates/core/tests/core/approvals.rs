@@ -290,7 +290,7 @@ async fn a_request_waits_a_day_and_an_account_made_for_it_does_not_count() {
     let id = two.asked(&two.anna).await;
     two.clock.advance(1000);
     let young = two.person("young", Role::Admin).await;
-    refused(two.approve(&young, &id).await, ProblemKind::Forbidden, "younger");
+    refused(two.approve(&young, &id).await, ProblemKind::Forbidden, "created after this request");
     two.clock.advance(WAITS_MILLIS);
     assert_eq!(two.state(&id).await, ApprovalState::Expired, "at once, whatever the row says");
     refused(two.approve(&two.bea, &id).await, ProblemKind::Conflict, "has expired");

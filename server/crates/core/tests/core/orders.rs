@@ -51,6 +51,8 @@ pub async fn console_with(
     tx.commit().await.expect("commit");
     programs_for_console(dir.path(), VERSION);
     let mut config = Config::new(dir.path().to_owned());
+    // Tests must not download releases from the internet.
+    config.etcd_download_url = "http://127.0.0.1:1".into();
     change(&mut config);
     let console = Console::new(store.clone(), clock, config);
     console.bring_up().await.expect("up");

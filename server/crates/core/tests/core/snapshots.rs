@@ -133,7 +133,10 @@ impl Stage {
 
     /// A console over the same storage, which does not run yet.
     pub fn next(&self) -> Console {
-        Console::new(self.store.clone(), Arc::new(self.clock.clone()), Config::new(self.dir.path().to_owned()))
+        // Tests must not download releases from the internet.
+        let config =
+            Config { etcd_download_url: "http://127.0.0.1:1".into(), ..Config::new(self.dir.path().to_owned()) };
+        Console::new(self.store.clone(), Arc::new(self.clock.clone()), config)
     }
 
     pub fn clock_now(&self) -> quorate_domain::Timestamp {

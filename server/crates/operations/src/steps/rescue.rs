@@ -324,7 +324,7 @@ pub(crate) mod tests {
             let (ended, said) = run(&cold_copy(data, None, "tok", 60, needed).actions[0], bad);
             assert_eq!((ended, dir.path().join("copy-tok/member/snap/db").exists()), (goes_on, copied), "{needed:?}");
             let left = dir.path().join("copy-tok.part").exists();
-            assert!(needed != Needed::Nothing || (!left && said.contains("stays as it is")), "{said}");
+            assert!(needed != Needed::Nothing || (!left && said.contains("stays in place")), "{said}");
             assert!(dir.path().join("member/snap/db").exists());
         }
     }

@@ -69,7 +69,7 @@ async fn a_key_that_hosts_are_entered_with_stays_and_goes_with_what_is_sealed_of
     let entered = HostSummary { key: Some(key.id.clone()), ..host("lab1") };
     tx.insert_host(&entered).await.unwrap();
     let error = tx.delete_ssh_key(&key.id).await.unwrap_err();
-    assert!(error.to_string().contains("lab1 is using this SSH key"), "{error}");
+    assert!(error.to_string().contains("this SSH key is used by lab1"), "{error}");
     tx.commit().await.unwrap();
 
     assert_eq!(f.store.host(&entered.id).await.unwrap(), Some(entered.clone()));
@@ -83,7 +83,7 @@ async fn a_key_that_hosts_are_entered_with_stays_and_goes_with_what_is_sealed_of
     tx.set_host_key(&entered.id, Some(&before.id)).await.unwrap();
     tx.delete_ssh_key(&key.id).await.unwrap();
     let error = tx.delete_ssh_key(&before.id).await.unwrap_err();
-    assert!(error.to_string().contains("lab1 is using this SSH key"), "{error}");
+    assert!(error.to_string().contains("this SSH key is used by lab1"), "{error}");
     tx.commit().await.unwrap();
     assert_eq!(f.store.ssh_keys().await.unwrap(), [agent.clone(), before.clone()]);
     let mut tx = f.store.begin().await.unwrap();

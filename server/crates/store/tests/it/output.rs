@@ -21,7 +21,7 @@ async fn a_step_keeps_one_mebibyte_and_says_so_once() {
     assert!(kept.iter().all(|line| line.text.len() <= LINE_MAX));
     let bytes: usize = kept.iter().map(|line| line.text.len()).sum();
     assert!(bytes <= STEP_OUTPUT_MAX + 200 && bytes > STEP_OUTPUT_MAX - LINE_MAX, "{bytes}");
-    assert_eq!(kept.iter().filter(|line| line.text.contains("truncated")).count(), 1);
+    assert_eq!(kept.iter().filter(|line| line.text.contains("output truncated")).count(), 1);
     assert_eq!(f.store.append_output(&id, &[line(1, "free")]).await.unwrap()[0].text, "free");
 
     let mut read = Vec::new();

@@ -102,8 +102,8 @@ impl EtcdProcess {
             .arg(format!("--listen-peer-urls={}", self.shape.listen_peer_url))
             .arg(format!("--initial-advertise-peer-urls={}", self.shape.peer_url))
             .args(&self.bootstrap)
-            // Tests are about who answers, not about disks: elections twice as quick, and no waiting for platters.
-            .args(["--heartbeat-interval=50", "--election-timeout=500", "--unsafe-no-fsync", "--log-level=warn"])
+            // A shorter election timeout would let a loaded machine change the leader during a test.
+            .args(["--heartbeat-interval=50", "--election-timeout=1000", "--unsafe-no-fsync", "--log-level=warn"])
             .env_clear()
             .stdin(Stdio::null())
             .stdout(Stdio::null())
