@@ -115,7 +115,7 @@ test("many keys are imported, exported, deleted, copied and compared", async ({ 
     await page.getByRole("button", { name: "Import / export" }).click();
     await page.getByRole("menuitem", { name: "Saved files…" }).click();
     const kept = page.getByRole("dialog", { name: "Saved key files" });
-    await expect(kept.getByText(/before delete/i).first()).toBeVisible();
+    await expect(kept.getByText("backup before deletion").first()).toBeVisible();
     await shotsWideAndNarrow(page, "kept-files");
   } finally {
     // The page must not ask for a cluster that is gone.

@@ -18,8 +18,14 @@ export async function expectAccessible(page: Page) {
   // Loading axe costs as much as running it, so each document gets it once.
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${AXE};undefined`);
   const tags = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
-  const violations = await page.evaluate(async (tags) =>
-    (await axe.run({ runOnly: { type: "tag", values: tags }, resultTypes: ["violations"] })).violations, tags);
+  const violations = await page.evaluate(async (tags) => {
+    // The sticky bar covers whatever is at the bottom of the window, which axe would report as a target that is too small.
+    const bar = document.querySelector<HTMLElement>(".review-run");
+    bar?.style.setProperty("position", "static");
+    const found = await axe.run({ runOnly: { type: "tag", values: tags }, resultTypes: ["violations"] });
+    bar?.style.removeProperty("position");
+    return found.violations;
+  }, tags);
   const named = violations.map((v) => `${v.id}: ${v.help}\n  ${v.nodes.map((node) => node.target.join(" ")).join("\n  ")}`);
   expect(named, `axe on ${page.url()}`).toEqual([]);
 }
