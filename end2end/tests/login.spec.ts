@@ -25,12 +25,18 @@ test("who guesses is slowed down and told for how long", async ({ page, expected
   await open(page, "/login");
   // A name of its own, so that nobody else's login is slowed.
   const name = `guessed-${Date.now()}`;
-  for (let tries = 0; tries < 5; tries += 1) {
+  // The fifth guess starts a delay of 1 s, which doubles with each further guess. A busy machine can take longer than that to guess again.
+  let previous = 0;
+  for (let tries = 0; ; tries += 1) {
+    const started = Date.now();
     const answered = page.waitForResponse("**/rpc/login");
     await fillLogin(page, name, `wrong guess ${tries}`);
-    expect((await answered).status()).toBe(401);
+    const status = (await answered).status();
+    if (tries >= 5 && status === 429) break;
+    expect(status).toBe(401);
+    if (tries >= 5) expect(Date.now() - previous, "a guess is checked only after the delay").toBeGreaterThanOrEqual(1000 * 2 ** (tries - 5));
+    previous = started;
   }
-  await fillLogin(page, name, "one guess more");
   await expect(page.getByRole("alert")).toContainText(/Too many attempts; try again in \d+ seconds?/);
 });
 
