@@ -3,7 +3,7 @@ import type { Page } from "@playwright/test";
 import { gzipSync } from "node:zlib";
 import { onHost } from "../lib/lab.mjs";
 import { expect, refusal, test, type Cluster } from "./fixtures";
-import { expectNoSidewaysScroll, live, logIn, open, shots, shotsWideAndNarrow } from "./steps";
+import { dropSession, expectNoSidewaysScroll, live, logIn, open, shots, shotsWideAndNarrow } from "./steps";
 
 const tree = (page: Page) => page.getByRole("tree", { name: "Keys" });
 const row = (page: Page, name: string | RegExp) => tree(page).getByRole("treeitem", { name });
@@ -382,7 +382,7 @@ test("rules for keys open values to a viewer and close them to an operator, and 
     await expect(detail(page).getByText("No permission to read this value")).toBeVisible();
     await shotsWideAndNarrow(page, "keys-not-mine");
 
-    await page.context().clearCookies();
+    await dropSession(page);
     await logIn(page, operator);
     await open(page, deepLink(cluster, "/team/a"));
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("changed by a viewer");

@@ -3,7 +3,7 @@
 import type { Page } from "@playwright/test";
 import { startEtcd } from "../lib/etcd.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { logIn, open, shotsWideAndNarrow } from "./steps";
+import { dropSession, logIn, open, shotsWideAndNarrow } from "./steps";
 
 /** More keys than one answer of the list has. */
 const MANY = 600;
@@ -154,7 +154,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     await expect(detail(page).getByText("Key not found")).toBeVisible();
 
     // The list has read no further than the first 500 of the folder.
-    await page.context().clearCookies();
+    await dropSession(page);
     await logIn(page, viewer);
     await open(page, `/clusters/${cluster}/keys?key=/blind/${MANY - 1}`);
     await expect(detail(page).getByText("No permission to read this value")).toBeVisible();

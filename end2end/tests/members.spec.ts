@@ -2,7 +2,7 @@
 import type { Page } from "@playwright/test";
 import { MIRROR, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
-import { expectOutcome, live, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
+import { dropSession, expectOutcome, live, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 
 const members = (page: Page) => page.getByRole("region", { name: "Members", exact: true });
 const health = (page: Page) => page.locator(".cluster-health");
@@ -168,7 +168,7 @@ test("a needed member is not offered to go, and a viewer is offered nothing", as
     onHost(stopped.number, "systemctl start etcd");
   }
   await server.api.healthy("demo", 3, 60);
-  await page.context().clearCookies();
+  await dropSession(page);
   await logIn(page, server.logins.viewer);
   await open(page, `/clusters/${cluster.id}`);
   await live(page);

@@ -3,7 +3,7 @@
 import { expect, refusal, test } from "./fixtures";
 import { addUser, newPassword } from "../lib/console.mjs";
 import { CLIENT, startProvider } from "../lib/provider.mjs";
-import { expectNoSidewaysScroll, fillLogin, hydrated, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
+import { dropSession, expectNoSidewaysScroll, fillLogin, hydrated, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 import type { Page } from "@playwright/test";
 
 const BUTTON = "Log in with the house account";
@@ -115,7 +115,7 @@ test("the page of single sign-on works on a phone, and a viewer does not see it 
   await open(page, "/settings/single-sign-on");
   await expectNoSidewaysScroll(page);
   await expect(page.getByLabel("Enable single sign-on")).not.toBeChecked();
-  await page.context().clearCookies();
+  await dropSession(page);
   await logIn(page, server.logins.viewer);
   await open(page, "/settings");
   await expect(page.getByRole("link", { name: "Single sign-on" })).toHaveCount(0);

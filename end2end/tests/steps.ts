@@ -56,6 +56,12 @@ export async function logIn(page: Page, login: Pick<Login, "name" | "password">)
   await hydrated(page);
 }
 
+/** Clears the session cookie. Leaves the page first, because its background requests would fail with 401. */
+export async function dropSession(page: Page) {
+  await page.goto("about:blank");
+  await page.context().clearCookies();
+}
+
 /** Waits until the event stream is open. */
 export async function live(page: Page) {
   await expect(page.locator(".link-live")).toBeAttached();
