@@ -19,6 +19,7 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
   const put = async (key: string, value: string) => {
     const answer = await fetch(`${etcd.client}/v3/kv/put`, { method: "POST", body: JSON.stringify({ key: base64(key), value: base64(value) }) });
     expect(answer.ok, key).toBe(true);
+    return (await answer.json()).header.revision as string;
   };
   try {
     for (const key of ["/app/a", "/app/deep/b", "/other/c"]) await put(key, "a needle in it");
@@ -49,9 +50,11 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("seen below the folder");
     await detail(page).getByRole("button", { name: "Watch", exact: true }).click();
     await expect(status).toContainText("Watching");
+    // The status says "Watching" as soon as the stream reopens. Only a newer revision shows that the folder's watch has started again.
+    const revision = await put("/other/c", "not asked for");
     await detail(page).getByRole("button", { name: "← Changes" }).click();
     await expect(changes.filter({ hasText: "seen, too" })).toBeVisible();
-    await expect(status).toContainText("Watching");
+    await expect(status).toHaveText(`Watching; up to date at rev ${revision}`);
     await put("/app/new", "after that");
     await expect(changes.filter({ hasText: "after that" })).toBeVisible();
     await expect(row(page, "/app/deep/")).toBeVisible();
