@@ -28,12 +28,16 @@ export function freePort(from) {
   });
 }
 
-/** Any free port. */
+const givenPorts = new Set();
+
+/** Any free port that was not returned before: the kernel can offer a port again until its server has bound it. */
 export function anyPort() {
   return new Promise((resolve) => {
     const probe = createServer().listen(0, "127.0.0.1", () => {
       const { port } = probe.address();
-      probe.close(() => resolve(port));
+      const repeated = givenPorts.has(port);
+      givenPorts.add(port);
+      probe.close(() => resolve(repeated ? anyPort() : port));
     });
   });
 }
