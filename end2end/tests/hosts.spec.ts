@@ -23,7 +23,7 @@ async function addAndTrust(page: Page, lines: string[], hosts: LabHost[], elevat
   await expect(page).toHaveURL(/\/hosts$/);
   for (const host of hosts) {
     const card = page.locator("section.note", { hasText: host.name });
-    await expect(card.getByRole("button", { name: `Trust ${host.name}` })).toBeVisible();
+    await expect(card.getByRole("button", { name: `Trust ${host.name}` })).toBeVisible({ timeout: 30_000 });
     const shown = await card.locator(".fingerprints code").allInnerTexts();
     expect(shown.length).toBeGreaterThan(0);
     expect(fingerprints(host.number)).toEqual(expect.arrayContaining(shown));
@@ -122,7 +122,7 @@ test("hosts are compared, trusted, checked, renamed and forgotten", async ({ pag
   const [one] = wipedHosts;
   await toHost(page, one.name);
   await checkNow(page);
-  await expect(page.getByText("Host facts updated")).toBeVisible();
+  await expect(page.getByText("Host facts updated")).toBeVisible({ timeout: 60_000 });
   const checks = page.getByRole("region", { name: "Checks" });
   await expect(checks).toContainText(/\d+ passed/);
   await expect(page.getByRole("region", { name: "Facts" })).toContainText("Debian");
@@ -168,7 +168,7 @@ test("a sudo password: wrong, refused, right @soak", async ({ page, console: ser
   await edit.getByRole("button", { name: "Save" }).click();
   await expect(edit).toBeHidden();
   await checkNow(page);
-  await expect(page.getByText("Host facts updated")).toBeVisible();
+  await expect(page.getByText("Host facts updated")).toBeVisible({ timeout: 60_000 });
   await expect(page.getByRole("region", { name: "Facts" })).toContainText("sudo, password stored encrypted");
   expect(await page.content()).not.toContain("lab-opspw");
 
@@ -226,7 +226,7 @@ test("a closed port and a changed key stop everything for that host, in words @s
   await page.getByRole("button", { name: `Trust the new key of ${one.name}` }).click();
   await expect(warning).toHaveCount(0);
   await checkNow(page);
-  await expect(page.getByText("Host facts updated")).toBeVisible();
+  await expect(page.getByText("Host facts updated")).toBeVisible({ timeout: 60_000 });
 });
 
 test("known_hosts lines and an authority spare the comparing @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {

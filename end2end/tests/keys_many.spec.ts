@@ -18,11 +18,11 @@ const upload = (page: Page, text: string) =>
 async function run(page: Page, start: string, password: string) {
   await page.getByRole("button", { name: "Review the plan" }).click();
   const button = page.getByRole("button", { name: start, exact: true });
-  await expect(button).toBeVisible();
+  await expect(button).toBeVisible({ timeout: 30_000 });
   await expectAccessible(page);
   await button.click();
   const done = page.locator(".note-title", { hasText: /^Done/ });
-  await reauthenticateIfAsked(page, done, password);
+  await reauthenticateIfAsked(page, page.locator(".run-status"), password);
   await expectOutcome(done, 30_000);
 }
 

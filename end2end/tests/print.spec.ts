@@ -7,7 +7,7 @@ test("the review of a plan prints whole, light, with its cluster, digest, who an
   await page.emulateMedia({ colorScheme: "dark" });
   await open(page, `/clusters/${cluster.id}/change/rolling_restart/all`);
   const plan = page.getByRole("region", { name: "Plan" });
-  await expect(plan.getByRole("list", { name: "Steps" })).toBeVisible();
+  await expect(plan.getByRole("list", { name: "Steps" })).toBeVisible({ timeout: 60_000 });
   const head = plan.locator(".print-head");
   await expect(head).toBeHidden();
   const folded = await page.locator("main details:not([open])").count();

@@ -37,7 +37,7 @@ test("another SSH key takes the place of the old one, and a host that was off ge
   const finish = page.getByRole("link", { name: "Finish rotation…" });
   await finish.click();
   await page.getByRole("button", { name: "Finish", exact: true }).click({ timeout: 60_000 });
-  await reauthenticateIfAsked(page, page.getByText("Each step's output shows"), server.logins.admin.password);
+  await reauthenticateIfAsked(page, page.locator(".run-status"), server.logins.admin.password);
   await expectOutcome(page.getByText("Each step's output shows the result for each host."), 120_000);
   await page.getByRole("link", { name: "View SSH keys" }).click();
   await expect(page.getByRole("heading", { name: "Other SSH keys" })).toBeVisible();

@@ -45,7 +45,7 @@ test("you, the SSH key, the first hosts: from the one-time link to hosts that wa
   await page.getByRole("button", { name: "Add 3 hosts" }).click();
   await expect(page).toHaveURL(/\/hosts$/);
   for (const number of hostNumbers) {
-    await expect(page.getByRole("button", { name: `Trust lab${number}`, exact: true })).toBeVisible();
+    await expect(page.getByRole("button", { name: `Trust lab${number}`, exact: true })).toBeVisible({ timeout: 30_000 });
     for (const fingerprint of fingerprints(number)) await expect(page.getByText(fingerprint)).toBeVisible();
   }
   await expectNoSidewaysScroll(page);

@@ -11,6 +11,8 @@ declare const axe: typeof Axe;
 
 /** Fails on any axe violation of the page as it is now; the page fixture asks it once more at the end of each test. */
 export async function expectAccessible(page: Page) {
+  // After a full navigation, a heading can be visible before the rest of the document and its stylesheet have loaded.
+  await page.waitForLoadState();
   // Colours in the middle of a transition are nobody's contrast.
   await page.evaluate(() => Promise.all(document.getAnimations()
     .filter((animation) => animation.effect?.getComputedTiming().endTime !== Infinity)
