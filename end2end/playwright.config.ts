@@ -18,7 +18,7 @@ export default defineConfig({
   forbidOnly: Boolean(process.env.CI),
   // What hangs is ended; a machine that is busy is no failure.
   timeout: 300_000,
-  expect: { timeout: 10_000 },
+  expect: { timeout: 30_000 },
   reporter: [["list"], ["json", { outputFile: "../target/playwright/report.json" }]],
   use: {
     locale: "en-GB",

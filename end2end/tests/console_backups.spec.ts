@@ -22,7 +22,7 @@ test("the console's own database is copied by a press and by itself", async ({ p
   await expect(copies.getByText("Console backups are not scheduled")).toBeVisible();
 
   const form = region(page, "Schedule");
-  await expect(form.getByText("is a directory on this machine")).toBeVisible();
+  await expect(form.getByText("is a directory on the console machine")).toBeVisible();
   await form.getByLabel("Back up the console automatically").check();
   await form.getByLabel("Backups to keep").fill("0");
   await form.getByRole("button", { name: "Save" }).click();

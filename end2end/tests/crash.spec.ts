@@ -1,6 +1,7 @@
 // Journey: the console is killed in the middle of an install that somebody watches; the page finds it again and the install ends well.
 import { expect, test } from "./fixtures";
 import { installParams } from "../lib/console.mjs";
+import { lab } from "../lib/lab.mjs";
 import { expectOutcome, expectSameDocument, live, logIn, markDocument, open } from "./steps";
 
 test("an install survives the console's death, on the hosts and on the page @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
@@ -8,6 +9,8 @@ test("an install survives the console's death, on the hosts and on the page @soa
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await logIn(page, server.logins.operator);
   const id = await server.api.begin("install_cluster", installParams("crash", hosts));
+  // A frozen host keeps the install from finishing while the page loads.
+  lab(["pause", wipedHosts[0].number]);
   await open(page, `/operations/${id}`);
   await live(page);
   await markDocument(page);
@@ -15,6 +18,7 @@ test("an install survives the console's death, on the hosts and on the page @soa
   const running = states.filter({ hasText: /^\s*running\s*$/ });
   await expect(running).toHaveCount(1);
   await server.stop("SIGKILL");
+  lab(["resume", wipedHosts[0].number]);
   await expect(page.getByText("connection lost, reconnecting")).toBeAttached();
   expect((await states.allInnerTexts()).some((state) => state.trim() !== "done"), "it was in the middle").toBe(true);
   await server.start();

@@ -49,11 +49,14 @@ test("many hosts are added, trusted, looked at, found, grouped and labelled @soa
   await expect(waiting).toHaveCount(0, { timeout: 60_000 });
 
   // All of them are looked at by themselves now; asked for again, it can be followed and cancelled.
+  // A frozen host keeps the checks from finishing first.
+  lab(["pause", wipedHosts[0].number]);
   await page.getByRole("button", { name: "Check all" }).click();
   const progress = page.getByRole("progressbar", { name: "Hosts checked" });
   await expect(progress).toBeVisible();
   await expect(page.getByText(new RegExp(`^\\d+ of ${ALL} hosts checked`))).toBeVisible();
-  await page.getByRole("button", { name: "Cancel" }).click();
+  await Promise.all([page.waitForResponse(/cancel_host_sweep/), page.getByRole("button", { name: "Cancel" }).click()]);
+  lab(["resume", wipedHosts[0].number]);
   await expect(page.getByText(new RegExp(`^Cancelled: \\d+ of ${ALL} hosts checked`))).toBeVisible();
   await expect(progress).toHaveCount(0);
   await shots(page, "hosts-many-checked");
@@ -123,9 +126,9 @@ test("a host tells what happened to it, live @soak", async ({ page, console: ser
   const running = server.api.install("history", [host]);
   const operation = history.getByRole("link", { name: /^Install history/ });
   await expect(operation).toBeVisible();
-  await expect(history.getByRole("listitem").first()).toContainText("running");
+  await expect(history.getByRole("listitem").first()).toContainText("Running");
   await running;
-  await expect(history.getByRole("listitem").first()).toContainText("done");
+  await expect(history.getByRole("listitem").first()).toContainText("Done");
   await page.getByRole("button", { name: "Check now" }).click();
   await expect(history.getByRole("listitem").first()).toContainText("etcd 3.5.16 installed");
   await shotsWideAndNarrow(page, "host-history");

@@ -38,7 +38,7 @@ test("what cannot be is said at its field, before anything is asked of a host", 
   await choose(page, wipedHosts[1]);
   await expect(page.getByText("Two members are less reliable than one")).toBeVisible();
   await choose(page, wipedHosts[2]);
-  await expect(page.getByText("3 selected: quorum 2, failure tolerance 1.")).toBeVisible();
+  await expect(page.getByText("3 selected: quorum 2, fault tolerance 1.")).toBeVisible();
   await expect(page.getByText("Two members are less reliable than one")).toHaveCount(0);
 
   await page.getByText("Advanced", { exact: true }).click();

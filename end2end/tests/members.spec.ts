@@ -92,7 +92,7 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   expectedTrouble.push(...refusal(422, "/rpc/plan"));
   await size.fill("3");
   await page.getByRole("button", { name: "Review the plan" }).click();
-  await expect(page.getByText("demo has 3 voters. Enter a smaller number, or add members")).toBeVisible({ timeout: 30_000 });
+  await expect(page.getByText("demo has 3 voting members. Enter a smaller number, or add members")).toBeVisible({ timeout: 30_000 });
   await shotsWideAndNarrow(page, "shrink");
   await size.fill("1");
   await page.getByRole("button", { name: "Review the plan" }).click();

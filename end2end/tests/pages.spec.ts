@@ -38,7 +38,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/approvals": ["/approvals", "Approvals"],
     "/backups": ["/backups", "Backups"],
     "/snapshots/:id": [backup, /./],
-    "/snapshots/:id/restore-new": [`${backup}/restore-new`, "Restore into a new cluster"],
+    "/snapshots/:id/restore-new": [`${backup}/restore-new`, "Restore to a new cluster"],
     "/audit": ["/audit", "Audit log"],
     "/settings": ["/settings", "Settings"],
     "/settings/users": ["/settings/users", "Settings"],

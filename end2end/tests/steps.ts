@@ -16,6 +16,8 @@ export async function expectAccessible(page: Page) {
   // Colours in the middle of a transition are nobody's contrast.
   await page.evaluate(() => Promise.all(document.getAnimations()
     .filter((animation) => animation.effect?.getComputedTiming().endTime !== Infinity)
+    // A transition inside a closed <details> never ends.
+    .filter((animation) => (animation.effect as KeyframeEffect).target?.checkVisibility())
     .map((animation) => animation.finished.catch(() => undefined))));
   // Loading axe costs as much as running it, so each document gets it once.
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${AXE};undefined`);

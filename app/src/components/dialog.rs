@@ -20,8 +20,14 @@ pub(crate) fn Dialog(open: RwSignal<bool>, #[prop(into)] title: Signal<String>, 
             }
         }
     });
+    // The event arrives a frame late, when the dialog may have been opened again.
+    let closed = move |_: leptos::ev::Event| {
+        if !element.try_get_untracked().flatten().is_some_and(|dialog| dialog.open()) {
+            open.set(false);
+        }
+    };
     view! {
-        <dialog node_ref=element class="dialog" aria-label=move || title.get() on:close=move |_| open.set(false)>
+        <dialog node_ref=element class="dialog" aria-label=move || title.get() on:close=closed>
             {move || {
                 open.get().then(|| view! { <h2 class="dialog-title">{move || title.get()}</h2> {children()} })
             }}

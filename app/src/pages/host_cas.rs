@@ -38,7 +38,7 @@ pub(crate) fn sections() -> AnyView {
 fn list(cas: Vec<HostCa>, again: Callback<()>) -> AnyView {
     if cas.is_empty() {
         let text = "No host certificate authorities (CAs). Each host key is verified manually or with known_hosts \
-         entries. Add an SSH CA to trust hosts with a certificate signed by it automatically.";
+         entries. Add an SSH CA to automatically trust the host certificates that it signs.";
         return view! { <p class="muted">{text}</p> }.boxed();
     }
     cas.into_iter().map(|ca| card(ca, again)).collect_view().into_any()

@@ -157,7 +157,9 @@ fn tree_view(browser: Browser, many: Many) -> AnyView {
     let tree = browser.tree;
     let empty = move || {
         let nothing = tree.with(|tree| tree.len() == 0) && browser.problem.with(Option::is_none);
-        nothing.then(|| empty_state("No keys", "There are no keys that you have permission to view.", ().into_any()))
+        nothing.then(|| {
+            empty_state("No keys", "There are no keys, or none that you have permission to view.", ().into_any())
+        })
     };
     let some = memo(move || tree.with(|tree| tree.len() > 0));
     let source = rows::Source {

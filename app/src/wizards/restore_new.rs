@@ -1,10 +1,7 @@
 //! The wizard of the kind `restore_new`: an install whose members begin with a snapshot. Invariant: the form is the install's own, with
 //! the snapshot and how revisions go on above it; problems of the install stand at the install's fields.
 
-use super::{
-    install_cluster,
-    restoring::{BumpFields, loss},
-};
+use super::{install_cluster, restoring::BumpFields};
 use crate::{
     components::{icon::Icon, load::load, problem::problem_view, time},
     data::{Boxed, Data},
@@ -36,7 +33,7 @@ pub(crate) fn RestoreNew() -> AnyView {
         Ok((snapshot, rpc::hosts::hosts().await?))
     });
     view! {
-        {page_head("Restore into a new cluster", ().into_any())}
+        {page_head("Restore to a new cluster", ().into_any())}
         {load(data, |(snapshot, hosts)| wizard(snapshot, hosts))}
     }
     .boxed()
@@ -115,7 +112,7 @@ fn first(snapshot: &Snapshot, bump: BumpFields, form: install_cluster::Form) -> 
             <h2>"Snapshot"</h2>
             <p><bdi class="snapshot-name">{snapshot.name.clone()}</bdi></p>
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
-            <p>{loss(snapshot, None)}</p>
+            <p>{format!("The new cluster does not contain data written {}.", snapshot.lost_after())}</p>
             {twin.map(|words| view! { <div class="note tone-info">{Icon::Info.view()}<p>{words}</p></div> })}
         </section>
         {bump.view(form.task)}

@@ -64,12 +64,12 @@ impl BumpFields {
             line(
                 "revisions",
                 "Enter an amount",
-                "The amount must exceed the number of revisions written since the snapshot.",
+                "The amount must exceed the number of revisions missing from the restored data.",
             ),
             line(
                 "not",
                 "Do not bump",
-                "Revisions continue from the snapshot’s revision. Restart all watchers (Kubernetes, Patroni, \
+                "Revisions continue from the last restored revision. Restart all watchers (Kubernetes, Patroni, \
                  caches), or they silently miss changes. Use this if there are no watchers, or for etcd before \
                  3.5.10, which cannot bump revisions.",
             ),

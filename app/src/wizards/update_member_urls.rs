@@ -74,7 +74,7 @@ impl Form {
 
 fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
     let t = form.task;
-    let heading = format!("Addresses of {name}");
+    let heading = format!("URLs of {name}");
     // It may have left the cluster since the page was made.
     let gone = t.field("member");
     view! {

@@ -36,8 +36,8 @@ fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&RunSign
         view! { <li class="steps-mark"><p class="steps-wait">{words}</p></li> }.boxed()
     });
     view! {
-        {no_return.map(|text| view! { <li class="steps-mark">{text}</li> })}
         {waits}
+        {no_return.map(|text| view! { <li class="steps-mark">{text}</li> })}
         <li class="step" id=format!("step-{}", step.index + 1)>
             <span class="step-number" aria-hidden="true">{(step.index + 1).to_string()}</span>
             <div class="step-body">

@@ -131,7 +131,7 @@ fn content(page: CopiesPage) -> AnyView {
         {form}
         <section class="panel" aria-label="Restore the console">
             <h2>"Restore the console"</h2>
-            <p>"If this machine is lost, run this command on a new machine with the backup and the master key:"</p>
+            <p>"If the console machine is lost, run this command on a new machine with the backup and the master key:"</p>
             <CopyBox text="quorate restore --data-dir /var/lib/quorate --from COPY.db --master-key master.key" what="Command"/>
             <p class="muted">"Operations that were in progress are paused after the restore. To create a backup from the \
              command line while the console is running:"</p>

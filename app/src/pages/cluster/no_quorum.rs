@@ -20,7 +20,7 @@ pub(super) fn note(view: ClusterSignal, recover: bool) -> AnyView {
         let (title, advice, look) = match reason.get()? {
             HealthReason::NoQuorum => (
                 "The cluster has no quorum, so writes and consistent reads fail",
-                "Restart a majority of the members if you can: that loses no data. Otherwise, recover the cluster from the remaining data.",
+                "If you can, bring the failed members back online: no data is lost. Otherwise, recover the cluster from the remaining data.",
                 Look::Danger,
             ),
             HealthReason::Unreachable => (

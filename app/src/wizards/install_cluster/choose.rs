@@ -26,7 +26,7 @@ pub(super) fn host_choice(form: Form) -> AnyView {
     let words = move || match counted.get() {
         0 => "Most clusters have three members.".to_owned(),
         n => format!(
-            "{n} selected: quorum {}, failure tolerance {}.",
+            "{n} selected: quorum {}, fault tolerance {}.",
             quorate_domain::quorum::quorum(n),
             Tolerance::of(n, n).can_lose()
         ),
@@ -49,7 +49,7 @@ pub(super) fn version_choice(form: Form) -> AnyView {
     let offered = move || offer.versions().iter().any(|v| version.with(|typed| *typed == v.to_string()));
     let known = move |v: Version| match (offer.lacks(v), offer.proposes(v)) {
         (true, _) => Some("not available from this source"),
-        (_, true) => Some("recommended"),
+        (_, true) if v.marks().into_iter().all(|mark| matches!(mark.severity, Severity::Note)) => Some("recommended"),
         // No empty text: hydration would look for a text node that the HTML does not have.
         _ => None,
     };

@@ -155,7 +155,7 @@ pub(crate) fn promotion_mark(scene: &PlanningContext) -> Option<String> {
     let version = scene.version();
     version.forgets_promotions().then(|| {
         format!(
-            "etcd {version} does not persist a promotion in the store that 3.6 reads. Upgrade to 3.5.32 or later \
+            "etcd {version} does not save a learner's promotion in the v3 store. Upgrade to 3.5.32 or later \
          before you upgrade to 3.6"
         )
     })

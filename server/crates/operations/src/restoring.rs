@@ -203,7 +203,7 @@ pub(crate) fn loss_words(snapshot: &Snapshot, live: Option<Wide>) -> String {
     let after = snapshot.lost_after();
     match (snapshot.revision, live) {
         (Some(taken), Some(live)) if live > taken => format!(
-            "Everything written {after} is lost: {}, from {taken} to {live}.",
+            "Everything written {after} is lost: {}. The snapshot is at revision {taken}; the cluster is at {live}.",
             counted(live.0.saturating_sub(taken.0), "revision")
         ),
         _ => format!("Everything written {after} is lost."),
@@ -304,7 +304,7 @@ pub(crate) mod tests {
     #[test]
     fn what_is_lost_is_a_number_where_the_cluster_answers() {
         assert!(loss_words(&sample(), Some(Wide(1500))).contains("500 revisions"));
-        assert!(loss_words(&sample(), Some(Wide(1001))).contains("is lost: 1 revision, from"));
+        assert!(loss_words(&sample(), Some(Wide(1001))).contains("is lost: 1 revision. The snapshot is at"));
         assert!(!loss_words(&sample(), None).contains("revisions"));
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn words(health: &ConsoleBackupHealth, now: Timestamp) -> Vec<(Tone, 
     if !health.scheduled {
         all.push((
             Tone::Risk,
-            "Console backups are not scheduled: if this machine is lost, the console's data is lost".to_owned(),
+            "Console backups are not scheduled: if the console machine is lost, the console's data is lost".to_owned(),
         ));
     }
     all
@@ -81,7 +81,7 @@ pub(super) fn row(copy: &ConsoleBackup, vaults: &[Vault]) -> Row {
 pub(super) fn warning(vault: &Vault) -> String {
     if let VaultPlace::Local { .. } = vault.place {
         return format!(
-            "{} is a directory on this machine. If the machine is lost, these backups are lost too. Use remote \
+            "{} is a directory on the console machine. If the machine is lost, these backups are lost too. Use remote \
              storage, or copy the directory to another machine.",
             place_words(&vault.place)
         );
@@ -128,7 +128,7 @@ mod tests {
     fn a_vault_that_burns_with_the_console_is_warned_of() {
         let mut vault = sample::vault();
         vault.place = VaultPlace::Local { directory: "/srv/vault".into() };
-        assert!(warning(&vault).starts_with("/srv/vault is a directory on this machine"));
+        assert!(warning(&vault).starts_with("/srv/vault is a directory on the console machine"));
         vault.place = VaultPlace::S3 {
             endpoint: String::new(),
             region: String::new(),

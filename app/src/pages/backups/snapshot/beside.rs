@@ -52,7 +52,7 @@ fn manifest_words(bundle: &Bundle) -> String {
                 Some(name) => format!("member configuration files are in {name}"),
                 None => "no member configuration files".to_owned(),
             };
-            format!("Manifest: {} bytes, SHA-256 {}; {files}.", of.bytes, of.sha256)
+            format!("Snapshot according to the manifest: {} bytes, SHA-256 {}; {files}.", of.bytes, of.sha256)
         }
     }
 }

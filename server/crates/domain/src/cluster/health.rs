@@ -146,7 +146,7 @@ impl ClusterView {
                 format!("Unreachable: {}", error.unwrap_or_else(|| self.reachable_text()))
             }
             HealthReason::NoQuorum => {
-                let since = self.no_quorum_since.map(|at| format!(" since {}", &at.to_utc_text()[11..16]));
+                let since = self.no_quorum_since.map(|at| format!(" since {} UTC", &at.to_utc_text()[11..16]));
                 format!("No quorum{}: {}", since.unwrap_or_default(), self.reachable_text())
             }
             HealthReason::Electing => "Electing a leader".to_owned(),

@@ -42,7 +42,7 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
         steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
         checks,
         warnings: warnings(&params, &release),
-        notes: Vec::new(),
+        notes: notes(&params).collect(),
         point_of_no_return: None,
         expected_seconds: if params.source == BinarySource::Installed { 8 } else { 15 },
         class: KIND.traits().class,
@@ -130,6 +130,13 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
     }
 }
 
+/// Known issues of the version that need no decision.
+pub(super) fn notes(params: &InstallParams) -> impl Iterator<Item = String> {
+    let version = params.version;
+    let notes = version.marks().into_iter().filter(|mark| matches!(mark.severity, Severity::Note));
+    notes.map(move |mark| format!("etcd {version}: {}", mark.text))
+}
+
 pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String> {
     let mut warnings: Vec<String> = Tolerance::advice(params.members.len()).into_iter().collect();
     if params.scheme == Scheme::Http {
@@ -143,7 +150,7 @@ pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String
         let weight = match mark.severity {
             Severity::DataLoss => "risk of data loss",
             Severity::Avoid => "not recommended",
-            Severity::Note => "note",
+            Severity::Note => continue,
         };
         warnings.push(format!("etcd {} ({weight}): {}", params.version, mark.text));
     }

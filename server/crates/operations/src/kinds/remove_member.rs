@@ -126,7 +126,9 @@ pub(super) fn removal(scene: &PlanningContext, leaving: &[&Seat], token: &str) -
     // A host that is reached can die now: whoever hands the operation over then must not leave behind what nobody remembers.
     notes.extend(parts(true).into_iter().map(|part| Action::from(Effect::LeaveHostTask(part))));
     let note = Part { actions: notes, undo: Vec::new() };
-    steps.push(Step::of("record", "The console expects it no more", vec![Lane::at(target.place(), note)]));
+    let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
+    let title = format!("Remove {} from the inventory", names.join(", "));
+    steps.push(Step::of("record", title, vec![Lane::at(target.place(), note)]));
     let open = parts(false);
     if !open.is_empty() {
         let each = |effect: fn(HostPart) -> Effect| -> Vec<Action> {

@@ -94,7 +94,7 @@ fn compose(
         steps: steps(params, &Provision::new(install, hosts, survey, release), &target, snapshot),
         checks,
         warnings,
-        notes: restoring::bump_note(params.bump).into_iter().collect(),
+        notes: install_cluster::notes(install).chain(restoring::bump_note(params.bump)).collect(),
         point_of_no_return: None,
         expected_seconds: 30,
         class: KIND.traits().class,

@@ -215,9 +215,9 @@ fn lost_quorum_reports_the_reachable_voters() {
         stage.step(ELECTION, answers).health().text
     };
     let two = text(&[no_leader(5), no_leader(5), REFUSED, REFUSED]);
-    assert_eq!(two, "No quorum since 00:16: 2 of 4 voters reachable, 3 needed");
+    assert_eq!(two, "No quorum since 00:16 UTC: 2 of 4 voters reachable, 3 needed");
     let partitioned = text(&[no_leader(5); 4]);
-    assert_eq!(partitioned, "No quorum since 00:16: 4 of 4 voters reachable, no leader elected");
+    assert_eq!(partitioned, "No quorum since 00:16 UTC: 4 of 4 voters reachable, no leader elected");
 }
 
 #[test]
