@@ -96,7 +96,7 @@ test("a member is added, gets the lead, is removed, and its host replaces a dead
   await shotsWideAndNarrow(page, "shrink");
   await size.fill("1");
   await page.getByRole("button", { name: "Review the plan" }).click();
-  await expect(page.getByRole("heading", { level: 2, name: /^demo: shrink to 1 voter by removing / })).toBeVisible({ timeout: 60_000 });
+  await expect(page.getByRole("heading", { level: 2, name: /^demo: shrink to 1 voting member by removing / })).toBeVisible({ timeout: 60_000 });
   await expect(page.getByText("A single member tolerates no failures: every restart stops the cluster. Use three members.")).toBeVisible();
   await shots(page, "shrink-plan");
   await runAndReturn(page, "Shrink");
