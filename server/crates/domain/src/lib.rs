@@ -40,6 +40,7 @@ pub mod serving;
 pub mod snapshots;
 pub mod ssh_key;
 pub mod time;
+pub mod tls;
 pub mod tokens;
 pub mod trend;
 pub mod users;

@@ -5,12 +5,14 @@ pub mod adopt_cluster;
 pub mod copy_keys;
 pub mod delete_keys;
 pub mod edit_settings;
+pub mod enable_tls;
 pub mod finish_removal;
 pub mod import_keys;
 pub mod install_cluster;
 pub mod move_leader;
 pub mod promote_member;
 pub mod remove_member;
+pub mod renew_certificates;
 pub mod repair_drift;
 pub mod replace_member;
 pub mod rescue_cluster;
@@ -18,8 +20,10 @@ pub mod restore_in_place;
 pub mod restore_new;
 pub mod return_from_restore;
 pub mod rolling_restart;
+pub mod rotate_ca;
 pub mod rotate_ssh_key;
 pub mod shrink_cluster;
+mod tls;
 pub mod uninstall_cluster;
 pub mod update_member_urls;
 
@@ -41,12 +45,14 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::CopyKeys(params) => Box::pin(copy_keys::plan(planner, params)),
         P::DeleteKeys(params) => Box::pin(delete_keys::plan(planner, params)),
         P::EditSettings(params) => Box::pin(edit_settings::plan(planner, params)),
+        P::EnableTls(params) => Box::pin(enable_tls::plan(planner, params)),
         P::FinishRemoval(params) => Box::pin(finish_removal::plan(planner, params)),
         P::ImportKeys(params) => Box::pin(import_keys::plan(planner, params)),
         P::InstallCluster(params) => Box::pin(install_cluster::plan(planner, params)),
         P::MoveLeader(params) => Box::pin(move_leader::plan(planner, params)),
         P::PromoteMember(params) => Box::pin(promote_member::plan(planner, params)),
         P::RemoveMember(params) => Box::pin(remove_member::plan(planner, params)),
+        P::RenewCertificates(params) => Box::pin(renew_certificates::plan(planner, params)),
         P::RepairDrift(params) => Box::pin(repair_drift::plan(planner, params)),
         P::ReplaceMember(params) => Box::pin(replace_member::plan(planner, params)),
         P::RescueCluster(params) => Box::pin(rescue_cluster::plan(planner, params)),
@@ -54,6 +60,7 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::RestoreNew(params) => Box::pin(restore_new::plan(planner, params)),
         P::ReturnFromRestore(params) => Box::pin(return_from_restore::plan(planner, params)),
         P::RollingRestart(params) => Box::pin(rolling_restart::plan(planner, params)),
+        P::RotateCa(params) => Box::pin(rotate_ca::plan(planner, params)),
         P::RotateSshKey(params) => Box::pin(rotate_ssh_key::plan(planner, params)),
         P::ShrinkCluster(params) => Box::pin(shrink_cluster::plan(planner, params)),
         P::UninstallCluster(params) => Box::pin(uninstall_cluster::plan(planner, params)),
@@ -66,7 +73,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
     use OperationKind as K;
     match kind {
         // A restart needs a typed confirmation if no voter can take over.
-        K::AddMember | K::EditSettings | K::RollingRestart | K::UpdateMemberUrls => {
+        K::AddMember | K::EditSettings | K::EnableTls | K::RollingRestart | K::RotateCa | K::UpdateMemberUrls => {
             if plan.confirm.is_some() {
                 Gap::Seconds(10)
             } else {
@@ -86,6 +93,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
         | K::MoveLeader
         | K::PromoteMember
         | K::RemoveMember
+        | K::RenewCertificates
         | K::RepairDrift
         | K::ReplaceMember
         | K::RestoreNew

@@ -16,6 +16,7 @@ use crate::{
     plan::OperationClass,
     snapshots::{RescueParams, RescueWay, RestoreInPlaceParams, RestoreNewParams, ReturnParams},
     ssh_key::RotateSshKeyParams,
+    tls::TlsParams,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -118,12 +119,14 @@ kinds! {
     CopyKeys(CopyKeysParams) = "copy_keys", "Copy keys", KEYS;
     DeleteKeys(DeleteKeysParams) = "delete_keys", "Delete keys", KEYS;
     EditSettings(SettingsParams) = "edit_settings", "Change settings", DANGEROUS;
+    EnableTls(TlsParams) = "enable_tls", "Enable TLS", DANGEROUS;
     FinishRemoval(FinishRemovalParams) = "finish_removal", "Finish a removal", DANGEROUS;
     ImportKeys(ImportKeysParams) = "import_keys", "Import keys", KEYS;
     InstallCluster(InstallParams) = "install_cluster", "Install a cluster", Traits { version: 2, ..DANGEROUS };
     MoveLeader(MemberParams) = "move_leader", "Transfer leadership", GUARDED;
     PromoteMember(MemberParams) = "promote_member", "Promote a learner", GUARDED;
     RemoveMember(RemoveMemberParams) = "remove_member", "Remove a member", DANGEROUS;
+    RenewCertificates(TlsParams) = "renew_certificates", "Renew certificates", DANGEROUS;
     RepairDrift(RepairParams) = "repair_drift", "Repair the configuration", DANGEROUS;
     ReplaceMember(ReplaceMemberParams) = "replace_member", "Replace a member", DANGEROUS;
     RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", Traits { takes_over: true, ..RESTORE };
@@ -131,6 +134,7 @@ kinds! {
     RestoreNew(RestoreNewParams) = "restore_new", "Restore to a new cluster", RESTORE;
     ReturnFromRestore(ReturnParams) = "return_from_restore", "Revert a restore", RESTORE;
     RollingRestart(RestartParams) = "rolling_restart", "Restart members", DANGEROUS;
+    RotateCa(TlsParams) = "rotate_ca", "Rotate the CA", DANGEROUS;
     RotateSshKey(RotateSshKeyParams) = "rotate_ssh_key", "Rotate the SSH key", DANGEROUS;
     ShrinkCluster(ShrinkParams) = "shrink_cluster", "Shrink a cluster", DANGEROUS;
     UninstallCluster(UninstallParams) = "uninstall_cluster", "Uninstall a cluster", Traits { version: 2, ..DANGEROUS };
@@ -177,14 +181,17 @@ impl OperationParams {
             Self::CopyKeys(_)
             | Self::DeleteKeys(_)
             | Self::EditSettings(_)
+            | Self::EnableTls(_)
             | Self::FinishRemoval(_)
             | Self::ImportKeys(_)
             | Self::MoveLeader(_)
             | Self::PromoteMember(_)
             | Self::RemoveMember(_)
+            | Self::RenewCertificates(_)
             | Self::RepairDrift(_)
             | Self::ReturnFromRestore(_)
             | Self::RollingRestart(_)
+            | Self::RotateCa(_)
             | Self::RotateSshKey(_)
             | Self::ShrinkCluster(_)
             | Self::UninstallCluster(_)
