@@ -160,6 +160,16 @@ impl Lab {
         assert!(output.status.success(), "replacing {name} on {}: {output:?}", host.name);
     }
 
+    /// Builds a cluster on the first `members` hosts with `layouts.sh`, which lists the layouts.
+    ///
+    /// # Panics
+    /// The cluster does not become healthy.
+    pub async fn build_layout(&self, layout: &str, members: usize) {
+        let numbers = self.hosts[..members].iter().map(|host| host.number.to_string());
+        let output = script("layouts.sh", &[layout]).args(numbers).output().await.expect("layouts.sh starts");
+        assert!(output.status.success(), "layouts.sh {layout}: {}\n{}", output.status, stderr(&output));
+    }
+
     /// Cuts the power: everything on the host dies at once, its disk stays.
     pub async fn kill(&self, host: &LabHost) {
         self.on("kill", host, &[]).await;
@@ -299,7 +309,12 @@ fn lab_dir() -> PathBuf {
 
 /// `lab.sh` with arguments, as root.
 fn lab_sh(args: &[&str]) -> Command {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../end2end/lab/lab.sh");
+    script("lab.sh", args)
+}
+
+/// One of the lab's scripts with arguments, as root.
+fn script(name: &str, args: &[&str]) -> Command {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../end2end/lab").join(name);
     // The owner of /proc/self is this process's user.
     let root = fs::metadata("/proc/self").is_ok_and(|meta| std::os::unix::fs::MetadataExt::uid(&meta) == 0);
     let mut command = Command::new(if root { "env" } else { "sudo" });
