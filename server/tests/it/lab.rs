@@ -21,6 +21,7 @@ mod install;
 mod journals;
 mod jump;
 mod keys;
+mod layouts;
 mod many_hosts;
 mod membership;
 mod mirror;
