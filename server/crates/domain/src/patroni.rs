@@ -3,6 +3,7 @@
 //! for `retry_timeout` (Patroni's documentation, "Dynamic Configuration Settings"), unless `failsafe_mode` is on and it
 //! reaches all its replicas ("DCS Failsafe Mode").
 
+use crate::version::Version;
 use serde::{Deserialize, Serialize};
 
 /// A PostgreSQL cluster managed by Patroni.
@@ -27,6 +28,35 @@ pub struct PatroniScope {
     pub initialized: bool,
 }
 
+/// A running Patroni node, as it registers itself in its scope.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PatroniNode {
+    /// Node name.
+    pub name: String,
+    /// The Patroni version that it reports.
+    pub version: Option<Version>,
+}
+
+impl PatroniNode {
+    /// Whether it lists members and renews leases without logging in, which Patroni did before 3.3.9, 4.0.8 and 4.1.1.
+    pub fn skips_login(&self) -> bool {
+        self.version.is_some_and(|version| match (version.major, version.minor) {
+            (4, 0) => version.patch < 8,
+            (4, 1) => version.patch < 1,
+            _ => version < Version::new(3, 3, 9),
+        })
+    }
+}
+
+/// Whether this etcd release requires a login for member lists and lease renewal when authentication is enabled.
+pub fn etcd_requires_login(etcd: Version) -> bool {
+    match (etcd.major, etcd.minor) {
+        (3, 4) => etcd.patch >= 42,
+        (3, 5) => etcd.patch >= 28,
+        _ => etcd >= Version::new(3, 6, 9),
+    }
+}
+
 /// For how long writes of a cluster may stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gap {
@@ -45,6 +75,12 @@ impl PatroniScope {
     /// The scope with its Citus group, for display.
     pub fn name(&self) -> String {
         self.group.map_or_else(|| self.scope.clone(), |group| format!("{} (Citus group {group})", self.scope))
+    }
+
+    /// The prefix of its keys.
+    pub fn prefix(&self) -> String {
+        let group = self.group.map(|group| format!("{group}/")).unwrap_or_default();
+        format!("{}{}/{group}", self.namespace, self.scope)
     }
 
     /// What it makes of a gap in writes of so many seconds; none if it does not notice.
@@ -112,6 +148,16 @@ mod tests {
         assert_eq!(warnings(&[scope(10, false), scope(3, false)], Gap::Seconds(5)).len(), 1);
         assert_eq!(warnings(&[scope(10, false), scope(3, false)], Gap::ForGood).len(), 1);
         assert!(warnings(&[], Gap::ForGood).is_empty());
+    }
+
+    #[test]
+    fn the_login_requirement_starts_with_a_patch_release_of_each_line() {
+        let skips = |text: &str| PatroniNode { name: "pg1".into(), version: text.parse().ok() }.skips_login();
+        assert_eq!(["3.0.2", "3.3.8", "4.0.7", "4.1.0"].map(skips), [true; 4]);
+        assert_eq!(["3.3.9", "4.0.8", "4.1.1", "4.2.0", "unknown"].map(skips), [false; 5]);
+        let requires = |text: &str| etcd_requires_login(text.parse().expect("a version"));
+        assert_eq!(["3.4.41", "3.5.27", "3.6.8"].map(requires), [false; 3]);
+        assert_eq!(["3.4.42", "3.5.28", "3.6.9", "3.7.0"].map(requires), [true; 4]);
     }
 
     #[test]

@@ -1,11 +1,7 @@
 //! POSIX shell quoting, for showing commands and printing runbooks only. Invariant: nothing quoted here is ever run by
 //! the console itself: it passes arguments as arguments.
 
-/// One word, quoted if it needs to be.
-pub fn word(text: &str) -> String {
-    let plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "@%_-+=:,./".contains(c));
-    if plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}
+pub use quorate_domain::shell::word;
 
 /// A command line.
 pub fn line(argv: &[String]) -> String {

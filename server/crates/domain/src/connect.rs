@@ -1,0 +1,118 @@
+//! Configuration that connects a client to a cluster.
+
+use crate::shell::word;
+use std::fmt::Write as _;
+
+/// File name of the CA certificate.
+pub const CA_FILE: &str = "ca.crt";
+/// File name of the client certificate.
+pub const CERTIFICATE_FILE: &str = "client.crt";
+/// File name of the client's private key.
+pub const KEY_FILE: &str = "client.key";
+
+/// How a client connects.
+#[derive(Clone, Copy, Debug)]
+pub struct Connection<'a> {
+    /// The members' client URLs. The TLS files are configured if one of them is `https`.
+    pub endpoints: &'a [String],
+    /// The directory on the client's host that contains the three TLS files.
+    pub directory: &'a str,
+    /// The name and password of an etcd user.
+    pub login: Option<(&'a str, &'a str)>,
+}
+
+impl Connection<'_> {
+    /// Shell commands that set etcdctl's environment.
+    pub fn etcdctl(&self) -> String {
+        let mut settings = vec![("ENDPOINTS", self.endpoints.join(","))];
+        settings.extend(self.files(["CACERT", "CERT", "KEY"]));
+        settings.extend(self.login(["USER", "PASSWORD"]));
+        settings.iter().map(|(name, value)| format!("export ETCDCTL_{name}={}\n", word(value))).collect()
+    }
+
+    /// The `etcd3` section of Patroni's YAML configuration.
+    pub fn patroni(&self) -> String {
+        let mut text = "etcd3:\n  hosts:\n".to_owned();
+        for url in self.endpoints {
+            let authority = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).trim_end_matches('/');
+            let _ = writeln!(text, "    - {}", yaml_string(authority));
+        }
+        let _ = writeln!(text, "  protocol: {}", if self.tls() { "https" } else { "http" });
+        for (name, value) in
+            self.files(["cacert", "cert", "key"]).into_iter().chain(self.login(["username", "password"]))
+        {
+            let _ = writeln!(text, "  {name}: {}", yaml_string(&value));
+        }
+        text
+    }
+
+    /// Flags of kube-apiserver, as shell words. It cannot send a password, so `login` is not used.
+    pub fn kube_apiserver(&self) -> String {
+        let mut flags = vec![("servers", self.endpoints.join(","))];
+        flags.extend(self.files(["cafile", "certfile", "keyfile"]));
+        let flags: Vec<String> = flags.iter().map(|(name, value)| format!("--etcd-{name}={}", word(value))).collect();
+        flags.join(" \\\n") + "\n"
+    }
+
+    fn tls(&self) -> bool {
+        self.endpoints.iter().any(|url| url.starts_with("https:"))
+    }
+
+    fn files(&self, names: [&'static str; 3]) -> Vec<(&'static str, String)> {
+        let directory = self.directory.trim_end_matches('/');
+        let paths = [CA_FILE, CERTIFICATE_FILE, KEY_FILE].map(|file| format!("{directory}/{file}"));
+        if self.tls() { names.into_iter().zip(paths).collect() } else { Vec::new() }
+    }
+
+    fn login(&self, [user_setting, password_setting]: [&'static str; 2]) -> Vec<(&'static str, String)> {
+        let settings = |(user, password): (&str, &str)| {
+            vec![(user_setting, user.to_owned()), (password_setting, password.to_owned())]
+        };
+        self.login.map(settings).unwrap_or_default()
+    }
+}
+
+/// A double-quoted YAML scalar in ASCII. JSON quoting is not enough, because YAML parsers reject some characters that JSON allows.
+fn yaml_string(text: &str) -> String {
+    let escape = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        ' '..='~' => c.to_string(),
+        _ => format!("\\U{:08X}", u32::from(c)),
+    };
+    format!("\"{}\"", text.chars().map(escape).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plain_cluster_needs_only_endpoints() {
+        let endpoints = ["http://a:2379".to_owned(), "http://[fd00::1]:2379".to_owned()];
+        let connection = Connection { endpoints: &endpoints, directory: "/etc/tls", login: None };
+        assert_eq!(connection.etcdctl(), "export ETCDCTL_ENDPOINTS='http://a:2379,http://[fd00::1]:2379'\n");
+        assert_eq!(
+            connection.patroni(),
+            "etcd3:\n  hosts:\n    - \"a:2379\"\n    - \"[fd00::1]:2379\"\n  protocol: http\n"
+        );
+        assert_eq!(connection.kube_apiserver(), "--etcd-servers='http://a:2379,http://[fd00::1]:2379'\n");
+    }
+
+    #[test]
+    fn paths_and_logins_are_quoted() {
+        let endpoints = ["https://a:2379".to_owned()];
+        let login = Some(("no", "it's \"$(x)\"\\\n"));
+        let connection = Connection { endpoints: &endpoints, directory: "/my tls/", login };
+        let etcdctl = connection.etcdctl();
+        assert!(etcdctl.contains("export ETCDCTL_KEY='/my tls/client.key'\n"), "{etcdctl}");
+        assert!(etcdctl.ends_with("export ETCDCTL_PASSWORD='it'\\''s \"$(x)\"\\\n'\n"), "{etcdctl}");
+        let patroni = connection.patroni();
+        assert!(patroni.contains("  protocol: https\n  cacert: \"/my tls/ca.crt\"\n"), "{patroni}");
+        assert!(
+            patroni.ends_with("  username: \"no\"\n  password: \"it's \\\"$(x)\\\"\\\\\\U0000000A\"\n"),
+            "{patroni}"
+        );
+        let flags = connection.kube_apiserver();
+        assert!(flags.ends_with(" \\\n--etcd-keyfile='/my tls/client.key'\n") && !flags.contains("$(x)"), "{flags}");
+    }
+}
