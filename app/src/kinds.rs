@@ -38,6 +38,7 @@ pub(crate) fn start(kind: OperationKind) -> (Start, Option<&'static str>) {
         K::RepairDrift => (Start::Review("Repair"), None),
         K::ReturnFromRestore => (Start::Review("Revert restore"), None),
         K::RollingRestart => (Start::Review("Restart"), Some("rolling restart")),
+        K::SetAuthentication => (Start::Review("Apply"), None),
         K::UninstallCluster => (Start::Review("Uninstall"), None),
         K::AdoptCluster
         | K::CopyKeys

@@ -10,7 +10,9 @@ pub mod approval;
 pub mod audit;
 pub mod cluster;
 pub mod config;
+pub mod connect;
 pub mod console_backup;
+pub mod etcd_auth;
 pub mod etcd_conf;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixtures;
@@ -37,6 +39,7 @@ pub mod preflight;
 pub mod problem;
 pub mod quorum;
 pub mod serving;
+pub mod shell;
 pub mod snapshots;
 pub mod ssh_key;
 pub mod time;

@@ -22,6 +22,7 @@ pub mod return_from_restore;
 pub mod rolling_restart;
 pub mod rotate_ca;
 pub mod rotate_ssh_key;
+pub mod set_authentication;
 pub mod shrink_cluster;
 mod tls;
 pub mod uninstall_cluster;
@@ -62,6 +63,7 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::RollingRestart(params) => Box::pin(rolling_restart::plan(planner, params)),
         P::RotateCa(params) => Box::pin(rotate_ca::plan(planner, params)),
         P::RotateSshKey(params) => Box::pin(rotate_ssh_key::plan(planner, params)),
+        P::SetAuthentication(params) => Box::pin(set_authentication::plan(planner, params)),
         P::ShrinkCluster(params) => Box::pin(shrink_cluster::plan(planner, params)),
         P::UninstallCluster(params) => Box::pin(uninstall_cluster::plan(planner, params)),
         P::UpdateMemberUrls(params) => Box::pin(update_member_urls::plan(planner, params)),
@@ -98,6 +100,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
         | K::ReplaceMember
         | K::RestoreNew
         | K::RotateSshKey
+        | K::SetAuthentication
         | K::ShrinkCluster => Gap::HANDOVER,
     }
 }

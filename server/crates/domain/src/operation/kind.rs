@@ -5,6 +5,7 @@
 
 use crate::{
     adopt::AdoptParams,
+    etcd_auth::AuthenticationParams,
     host_task::FinishRemovalParams,
     ids::{HostId, SnapshotId},
     install::{InstallMember, InstallParams},
@@ -136,6 +137,7 @@ kinds! {
     RollingRestart(RestartParams) = "rolling_restart", "Restart members", DANGEROUS;
     RotateCa(TlsParams) = "rotate_ca", "Rotate the CA", DANGEROUS;
     RotateSshKey(RotateSshKeyParams) = "rotate_ssh_key", "Rotate the SSH key", DANGEROUS;
+    SetAuthentication(AuthenticationParams) = "set_authentication", "Change etcd authentication", DANGEROUS;
     ShrinkCluster(ShrinkParams) = "shrink_cluster", "Shrink a cluster", DANGEROUS;
     UninstallCluster(UninstallParams) = "uninstall_cluster", "Uninstall a cluster", Traits { version: 2, ..DANGEROUS };
     UpdateMemberUrls(UpdateUrlsParams) = "update_member_urls", "Change the URLs of a member", DANGEROUS;
@@ -193,6 +195,7 @@ impl OperationParams {
             | Self::RollingRestart(_)
             | Self::RotateCa(_)
             | Self::RotateSshKey(_)
+            | Self::SetAuthentication(_)
             | Self::ShrinkCluster(_)
             | Self::UninstallCluster(_)
             | Self::UpdateMemberUrls(_) => (Vec::new(), None),
