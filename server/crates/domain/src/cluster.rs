@@ -3,11 +3,15 @@
 //! Gathering it lives in `core::live`; only rules that need no IO are here.
 
 mod alarm;
+mod capabilities;
+mod client_url;
 pub mod delta;
 mod health;
 mod layout;
 
 pub use alarm::{Alarm, CORRUPT, NOSPACE, alarms};
+pub use capabilities::{Capability, capabilities, capability};
+pub use client_url::{client_url, is_local_url};
 pub use health::{Health, HealthLevel, HealthReason};
 pub use layout::{GUIDES_UNIT, Layout};
 
@@ -29,7 +33,7 @@ pub enum Scheme {
     /// Unencrypted. Anyone who can reach the ports has full control of the cluster.
     #[default]
     Http,
-    /// Mutual TLS. This release cannot install such a cluster.
+    /// TLS. A cluster that the console installs also requires client certificates.
     Https,
 }
 
@@ -366,9 +370,9 @@ pub struct ClusterRecord {
 pub struct ClusterMemberRecord {
     /// Member name.
     pub name: String,
-    /// The member's host; null if no registered host has its address.
+    /// The member's host; null if it is unknown.
     pub host: Option<HostId>,
-    /// Client URL.
+    /// The client URL that the console uses.
     pub client_url: String,
     /// Peer URL.
     pub peer_url: String,

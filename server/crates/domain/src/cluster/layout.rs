@@ -13,7 +13,7 @@ pub const GUIDES_UNIT: &str = "etcd.service";
 pub struct Layout {
     /// The systemd unit; empty if etcd has no unit that the console can stop and start.
     pub unit: String,
-    /// Path of the YAML configuration file; empty if there is none.
+    /// Path of the YAML configuration file, or of the unit if its configuration is not understood; otherwise empty.
     pub conf: String,
     /// Why the console cannot manage this member's service or files; empty if it can manage both.
     pub not_here: String,
@@ -39,12 +39,15 @@ impl Layout {
         if self.unit.is_empty() { Err(self.why()) } else { Ok(()) }
     }
 
-    /// Whether its settings can be changed here; the error says why not.
-    ///
-    /// # Errors
-    /// In words.
-    pub fn editable(&self) -> Result<(), String> {
-        if self.conf.is_empty() { Err(self.why()) } else { Ok(()) }
+    /// A member that the console cannot stop, start or configure.
+    pub fn unmanaged(why: impl Into<String>) -> Self {
+        Self { unit: String::new(), conf: String::new(), not_here: why.into() }
+    }
+
+    /// Why discovery could not read the unit's configuration. Release 0.1.0 also stored a reason, but no file, for
+    /// variables and flags, which are supported now.
+    pub(super) fn unreadable(&self) -> Option<&str> {
+        (!self.conf.is_empty() && !self.not_here.is_empty()).then_some(&self.not_here)
     }
 
     fn why(&self) -> String {

@@ -1,0 +1,219 @@
+//! Which kinds of operations can run on a cluster. Adoption, menus, recovery options and the planner all ask here.
+//!
+//! The answer depends only on stored facts. Quorum, disk space and other changing conditions are checks of a plan.
+
+use super::{ClusterMemberRecord, ClusterRecord, Scheme};
+use crate::{operation::OperationKind, pki::ClusterPki, version::Version};
+use serde::{Deserialize, Serialize};
+
+const REGISTER: &str = "Register the host, then select it under Actions → Connection";
+const DISCOVER: &str = "If etcd runs under systemd, select the member's host again under Actions → Connection. Otherwise, \
+     use the tool that starts etcd";
+const IMPORT: &str = "On the Security tab, import the CA with its key, or supply a certificate for the member";
+
+/// Whether a kind of operation can run on a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Capability {
+    /// Operation kind, such as `add_member`.
+    pub kind: String,
+    /// Whether the kind can run. Its plan also checks current conditions, such as quorum.
+    pub possible: bool,
+    /// Why the kind cannot run or, if it can, what it leaves to you. Empty if nothing is restricted.
+    pub reason: String,
+    /// What removes the restriction; empty if there is nothing to do.
+    pub remedy: String,
+}
+
+/// A restriction on one kind.
+struct Limit {
+    possible: bool,
+    reason: String,
+    remedy: &'static str,
+}
+
+fn refused(reason: impl Into<String>, remedy: &'static str) -> Option<Limit> {
+    Some(Limit { possible: false, reason: reason.into(), remedy })
+}
+
+/// The answer for every kind.
+pub fn capabilities(record: &ClusterRecord, pki: &ClusterPki) -> Vec<Capability> {
+    OperationKind::ALL.iter().map(|&kind| capability(record, pki, kind)).collect()
+}
+
+/// Whether `kind` can run on a cluster, and if not, what would enable it.
+pub fn capability(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Capability {
+    let limits = [version(record, kind), members(record, kind), certificates(record, pki, kind)];
+    // The first refusal, or else the first restriction.
+    let limit = limits.into_iter().flatten().min_by_key(|limit| limit.possible);
+    let Limit { possible, reason, remedy } =
+        limit.unwrap_or(Limit { possible: true, reason: String::new(), remedy: "" });
+    Capability { kind: kind.name().into(), possible, reason, remedy: remedy.into() }
+}
+
+/// What a kind does on a member's host.
+#[derive(Clone, Copy)]
+enum Access {
+    Service,
+    Configuration,
+}
+
+/// On how many members a kind needs that access.
+enum Needed {
+    All,
+    /// At least one; the text says what happens to the others.
+    One(&'static str),
+    /// None; the text says what happens to members without it.
+    Optional(&'static str),
+}
+
+fn needs(kind: OperationKind) -> Option<(Access, Needed)> {
+    use {Access::*, Needed::*, OperationKind as K};
+    Some(match kind {
+        K::EditSettings
+        | K::EnableTls
+        | K::RenewCertificates
+        | K::RestoreInPlace
+        | K::ReturnFromRestore
+        | K::RotateCa => (Configuration, All),
+        K::AddMember | K::ReplaceMember => (Configuration, One("You must update initial-cluster on some members")),
+        K::RepairDrift | K::UpdateMemberUrls => (Configuration, One("Not available for some members")),
+        K::RescueCluster => (Configuration, One("Some members are left out, and you must stop them")),
+        K::RollingRestart => (Service, One("Not available for some members")),
+        K::RemoveMember | K::ShrinkCluster | K::UninstallCluster => (Service, Optional("You must stop etcd yourself")),
+        K::AdoptCluster
+        | K::CopyKeys
+        | K::DeleteKeys
+        | K::FinishRemoval
+        | K::ImportKeys
+        | K::InstallCluster
+        | K::MoveLeader
+        | K::PromoteMember
+        | K::RestoreNew
+        | K::RotateSshKey
+        | K::SetAuthentication => return None,
+    })
+}
+
+fn version(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
+    use OperationKind as K;
+    let changes_members = needs(kind).is_some() || matches!(kind, K::MoveLeader | K::PromoteMember);
+    if record.version >= Version::OLDEST_MANAGED || !changes_members || kind == K::UninstallCluster {
+        return None;
+    }
+    refused(format!("The cluster runs etcd {}", record.version), "Upgrade etcd to 3.5 or later")
+}
+
+/// Why the console lacks `access` to a member.
+fn obstacle(member: &ClusterMemberRecord, access: Access) -> Option<String> {
+    if member.host.is_none() {
+        return Some("its host is not registered in the console".into());
+    }
+    let unreadable = member.layout.unreadable().filter(|_| matches!(access, Access::Configuration));
+    member.layout.steerable().err().or(unreadable.map(str::to_owned))
+}
+
+fn members(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
+    let (access, needed) = needs(kind)?;
+    let blocked: Vec<(&ClusterMemberRecord, String)> =
+        record.members.iter().filter_map(|member| Some((member, obstacle(member, access)?))).collect();
+    let remedy = if blocked.first()?.0.host.is_none() { REGISTER } else { DISCOVER };
+    let mut groups: Vec<(Vec<&str>, &str)> = Vec::new();
+    for (member, why) in &blocked {
+        match groups.iter_mut().find(|(_, known)| known == why) {
+            Some((names, _)) => names.push(&member.name),
+            None => groups.push((vec![member.name.as_str()], why.as_str())),
+        }
+    }
+    let which: Vec<String> = groups.iter().map(|(names, why)| format!("{}: {why}", names.join(", "))).collect();
+    let which = which.join("; ");
+    let consequence = match needed {
+        Needed::One(consequence) if blocked.len() < record.members.len() => consequence,
+        Needed::Optional(consequence) => consequence,
+        Needed::All | Needed::One(_) => return refused(format!("The console cannot manage {which}"), remedy),
+    };
+    Some(Limit { possible: true, reason: format!("{consequence} ({which})"), remedy })
+}
+
+fn certificates(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Limit> {
+    use OperationKind as K;
+    let plain = |url: &String| url.starts_with("http:");
+    let clients = record.scheme == Scheme::Https;
+    let peers = record.members.iter().any(|member| !plain(&member.peer_url));
+    let no_issuer = pki.current.is_none() && pki.supplied.is_empty();
+    let no_key = "The cluster uses TLS, and the console does not have its CA key";
+    match kind {
+        K::AddMember | K::ReplaceMember | K::RenewCertificates if clients && no_issuer => refused(no_key, IMPORT),
+        // Peers with auto-tls need no CA, which only their configuration shows.
+        K::AddMember | K::ReplaceMember if peers && no_issuer => {
+            let reason = "The peers use TLS. Unless they use peer-auto-tls, a new member needs a certificate".into();
+            Some(Limit { possible: true, reason, remedy: IMPORT })
+        }
+        K::RenewCertificates | K::RotateCa if !clients => refused("The cluster does not use TLS", "Enable TLS first"),
+        K::EnableTls if clients && !record.members.iter().any(|member| plain(&member.peer_url)) => {
+            refused("The cluster already uses TLS", "")
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{HostId, cluster::Layout, fixtures::cluster_record};
+    use OperationKind as K;
+
+    fn cluster(scheme: Scheme, layouts: &[Layout]) -> ClusterRecord {
+        let member = |(n, layout): (u8, &Layout)| ClusterMemberRecord {
+            name: format!("m{n}"),
+            host: Some(HostId::from_random([n; 10])),
+            client_url: format!("{}://db{n}:2379", scheme.as_str()),
+            peer_url: format!("{}://db{n}:2380", scheme.as_str()),
+            data_dir: "/var/lib/etcd".into(),
+            layout: layout.clone(),
+        };
+        ClusterRecord { scheme, members: (1..).zip(layouts).map(member).collect(), ..cluster_record() }
+    }
+
+    fn ask(record: &ClusterRecord, kind: K) -> Capability {
+        capability(record, &ClusterPki::default(), kind)
+    }
+
+    fn impossible(record: &ClusterRecord) -> Vec<K> {
+        K::ALL.iter().copied().filter(|&kind| !ask(record, kind).possible).collect()
+    }
+
+    #[test]
+    fn only_tls_restricts_a_cluster_under_systemd() {
+        let of_0_1_0 = Layout { conf: String::new(), not_here: "its settings are flags".into(), ..Layout::default() };
+        let layouts = [Layout::default(), of_0_1_0];
+        assert_eq!(impossible(&cluster(Scheme::Http, &layouts)), [K::RenewCertificates, K::RotateCa]);
+        let tls = cluster(Scheme::Https, &layouts);
+        assert_eq!(impossible(&tls), [K::AddMember, K::EnableTls, K::RenewCertificates, K::ReplaceMember]);
+        assert_eq!(ask(&tls, K::AddMember).remedy, IMPORT);
+    }
+
+    #[test]
+    fn members_in_containers_keep_what_the_etcd_api_allows() {
+        let container = Layout::unmanaged("its etcd runs in a container");
+        let all = cluster(Scheme::Http, &[container.clone(), container.clone()]);
+        for kind in [K::MoveLeader, K::PromoteMember, K::RemoveMember, K::ImportKeys, K::SetAuthentication] {
+            assert!(ask(&all, kind).possible, "{kind:?}");
+        }
+        for kind in [K::AddMember, K::RollingRestart, K::RestoreInPlace, K::RescueCluster] {
+            assert_eq!(ask(&all, kind).reason, "The console cannot manage m1, m2: its etcd runs in a container");
+        }
+        let mixed = cluster(Scheme::Http, &[Layout::default(), container]);
+        let recovery = ask(&mixed, K::RescueCluster);
+        assert!(recovery.possible && recovery.reason.contains("m2"), "{recovery:?}");
+        assert!(!ask(&mixed, K::RestoreInPlace).possible);
+    }
+
+    #[test]
+    fn an_unreadable_unit_can_restart_and_an_old_version_is_only_monitored() {
+        let script = cluster(Scheme::Http, &[Layout { not_here: "it runs a script".into(), ..Layout::default() }]);
+        assert!(ask(&script, K::RollingRestart).possible && !ask(&script, K::EditSettings).possible);
+        let old = ClusterRecord { version: Version::new(3, 4, 23), ..cluster(Scheme::Http, &[Layout::default()]) };
+        assert!(ask(&old, K::CopyKeys).possible && !ask(&old, K::MoveLeader).possible);
+    }
+}

@@ -1,0 +1,65 @@
+//! The choice of the URL at which the console contacts a member.
+
+use crate::names::{is_loopback, split_url, url_host};
+use std::net::IpAddr;
+
+fn is_wildcard(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+}
+
+/// Whether `url` names no particular machine: its host is a loopback or wildcard address.
+pub fn is_local_url(url: &str) -> bool {
+    split_url(url).is_ok_and(|(host, _)| is_loopback(&host) || is_wildcard(&host))
+}
+
+/// The client URL to use for a member; none if the member has not started yet.
+///
+/// An advertised URL that names the machine comes first. Otherwise the address comes from `recorded`, a URL at which the member
+/// is known to respond, and a wildcard address is replaced by the host of the peer URL.
+pub fn client_url(advertised: &[String], peer_urls: &[String], recorded: Option<&str>) -> Option<String> {
+    if let Some(url) = advertised.iter().find(|url| !is_local_url(url)) {
+        return Some(url.clone());
+    }
+    let host = |url: &str| split_url(url).ok().map(|(host, _)| host);
+    let wildcard = advertised.iter().find(|url| host(url).is_some_and(|host| is_wildcard(&host)));
+    let url = wildcard.or(advertised.first())?;
+    let (Ok((_, port)), Some((scheme, _))) = (split_url(url), url.split_once("://")) else { return Some(url.clone()) };
+    // The recorded port can differ, for example for a container's published port.
+    if let Some((_, authority)) = recorded.filter(|url| !is_local_url(url)).and_then(|url| url.split_once("://")) {
+        return Some(format!("{scheme}://{authority}"));
+    }
+    if wildcard.is_none() {
+        return Some(url.clone());
+    }
+    let peer = peer_urls.iter().find(|url| !is_local_url(url)).and_then(|url| host(url));
+    Some(format!("{scheme}://{}:{port}", url_host(peer.as_deref().unwrap_or("127.0.0.1"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(advertised: &str, peer: &str, recorded: Option<&str>) -> String {
+        let advertised: Vec<String> = advertised.split_whitespace().map(str::to_owned).collect();
+        client_url(&advertised, &[peer.to_owned()], recorded).unwrap_or_default()
+    }
+
+    #[test]
+    fn a_url_that_names_the_machine_is_preferred() {
+        let both = "http://127.0.0.1:2379 http://192.168.0.5:2379";
+        assert_eq!(chosen(both, "http://db1:2380", Some("http://old:2379")), "http://192.168.0.5:2379");
+        assert_eq!(chosen("http://localhost:2379", "http://db1:2380", None), "http://localhost:2379");
+        assert_eq!(chosen("", "http://db1:2380", Some("http://db1:2379")), "");
+    }
+
+    #[test]
+    fn a_wildcard_address_is_replaced() {
+        assert_eq!(chosen("https://0.0.0.0:2479", "http://db1:2380", None), "https://db1:2479");
+        assert_eq!(chosen("http://[::]:2379", "http://[fd00::1]:2380", None), "http://[fd00::1]:2379");
+        assert_eq!(chosen("http://0.0.0.0:2379", "http://localhost:2380", None), "http://127.0.0.1:2379");
+        assert_eq!(
+            chosen("https://0.0.0.0:2379", "http://localhost:2380", Some("http://db1:32379")),
+            "https://db1:32379"
+        );
+    }
+}
