@@ -1,0 +1,118 @@
+//! Member certificates in plans: the files that a member has, who can issue new ones, and the console's own TLS layout.
+
+mod files;
+mod issuer;
+
+pub use files::{KeyPairFiles, Side, TlsFiles, TrustFile};
+pub use issuer::issuer;
+
+use crate::{
+    config::Change,
+    effect::{Issuer, PkiWork, Run},
+    steps::{Part, files::kept_path},
+};
+use async_trait::async_trait;
+use quorate_domain::{ClusterId, SecretId, pki::CaSlot};
+use quorate_pki::KeyPair;
+use sha2::{Digest, Sha256};
+
+/// The directory of the console's own TLS layout.
+pub const MANAGED_DIR: &str = "/etc/etcd/tls";
+/// The trusted CAs in that layout.
+pub const MANAGED_CA: &str = "/etc/etcd/tls/ca.crt";
+/// The member's certificate in that layout.
+pub const MANAGED_CERTIFICATE: &str = "/etc/etcd/tls/member.crt";
+/// The member's key in that layout.
+pub const MANAGED_KEY: &str = "/etc/etcd/tls/member.key";
+
+/// The executor's access to the keys that the console stores. Errors are messages for the user.
+#[async_trait]
+pub trait CertificateStore: Send + Sync {
+    /// A new or uploaded member certificate with its key.
+    ///
+    /// # Errors
+    /// The issuer is missing or has expired.
+    async fn member_certificate(
+        &self,
+        cluster: &ClusterId,
+        issuer: &Issuer,
+        common_name: &str,
+        names: &[String],
+    ) -> Result<KeyPair, String>;
+
+    /// The CAs in `cas` and `also` as one PEM file.
+    ///
+    /// # Errors
+    /// A slot is empty.
+    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, String>;
+
+    /// Does work that changes only the console.
+    ///
+    /// # Errors
+    /// A slot is empty, or the store failed.
+    async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), String>;
+}
+
+/// The ID for the console's new credentials. Planning twice gives the same ID, and cluster names are unique.
+pub fn credentials_id(cluster_name: &str, token: &str) -> SecretId {
+    let digest = Sha256::digest(format!("console credentials\0{cluster_name}\0{token}"));
+    SecretId::from_random(std::array::from_fn(|at| digest[at]))
+}
+
+/// Mutual TLS for clients and peers with the files that [`managed_files`] writes.
+pub fn managed_settings() -> Vec<Change<'static>> {
+    [
+        ("cert-file", MANAGED_CERTIFICATE),
+        ("key-file", MANAGED_KEY),
+        ("trusted-ca-file", MANAGED_CA),
+        ("client-cert-auth", "true"),
+        ("peer-cert-file", MANAGED_CERTIFICATE),
+        ("peer-key-file", MANAGED_KEY),
+        ("peer-trusted-ca-file", MANAGED_CA),
+        ("peer-client-cert-auth", "true"),
+    ]
+    .into_iter()
+    .map(|(name, value)| (name, Some(value.to_owned())))
+    .collect()
+}
+
+/// $1 directory, $2 copy. The copy is empty if the directory did not exist.
+const KEEP: &str = r#"set -eu
+if [ ! -d "$2" ]; then
+  install -d -m 0700 "${2%/*}" "$2.part"
+  [ ! -d "$1" ] || { cp -a "$1/." "$2.part/files"; sync -f "$2.part"; }
+  mv -T "$2.part" "$2"
+fi
+[ -d "$1" ] || install -d -m 0755 "$1""#;
+
+/// $1 directory, $2 copy, then the files that were written.
+const RESTORE: &str = r#"set -eu
+dir=$1 copy=$2; shift 2
+[ -d "$copy" ] || exit 0
+rm -f "$@"
+if [ -d "$copy/files" ]; then cp -a "$copy/files/." "$dir"; elif [ -d "$dir" ]; then rmdir --ignore-fail-on-non-empty "$dir"; fi"#;
+
+/// Writes the files of [`managed_settings`] from the current CA, for the member `name` that runs as `user`.
+/// The rollback restores the directory, which can hold files of an earlier installation.
+pub fn managed_files(name: &str, names: &[String], user: &str, group: &str, token: &str) -> Part {
+    let copy = kept_path(MANAGED_DIR, token);
+    let trust = PkiWork::WriteTrust {
+        cas: vec![CaSlot::Current],
+        also: String::new(),
+        path: MANAGED_CA.into(),
+        owner: user.into(),
+        group: group.into(),
+    };
+    let certificate = PkiWork::WriteCertificate {
+        issuer: Issuer::Ca(CaSlot::Current),
+        common_name: name.into(),
+        names: names.to_vec(),
+        certificate: MANAGED_CERTIFICATE.into(),
+        key: MANAGED_KEY.into(),
+        owner: user.into(),
+        group: group.into(),
+    };
+    let keep = Run::new(["/bin/sh", "-c", KEEP, "sh", MANAGED_DIR, &copy]);
+    let restore = ["/bin/sh", "-c", RESTORE, "sh", MANAGED_DIR, &copy, MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY];
+    Part { actions: vec![keep.into(), trust.into(), certificate.into()], undo: vec![Run::new(restore).into()] }
+}

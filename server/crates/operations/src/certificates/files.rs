@@ -1,0 +1,134 @@
+//! The TLS files that a member's configuration names. Private keys never leave the host.
+
+use crate::{config::MemberConfig, steps::files::Ownership};
+use quorate_domain::pki::CertificateInfo;
+use quorate_remote::{Command, Host};
+use std::collections::BTreeMap;
+
+/// The connections that a file is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// Between clients and the member.
+    Client,
+    /// Between members.
+    Peer,
+}
+
+/// A certificate file and its key file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyPairFiles {
+    /// Where the pair is used.
+    pub sides: Vec<Side>,
+    /// Absolute path of the certificate.
+    pub certificate: String,
+    /// Absolute path of the key.
+    pub key: String,
+    /// Ownership of the certificate file.
+    pub ownership: Ownership,
+    /// The certificate with its chain.
+    pub info: CertificateInfo,
+}
+
+/// A file of trusted CAs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrustFile {
+    /// Where it is used.
+    pub sides: Vec<Side>,
+    /// Absolute path.
+    pub path: String,
+    /// Ownership.
+    pub ownership: Ownership,
+    /// Its certificates in PEM.
+    pub pem: String,
+    /// Each of its certificates.
+    pub cas: Vec<CertificateInfo>,
+}
+
+/// The distinct TLS files of a member. Both lists are empty without TLS, and with `auto-tls`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsFiles {
+    /// Certificates with their keys.
+    pub pairs: Vec<KeyPairFiles>,
+    /// Trusted CAs.
+    pub trust: Vec<TrustFile>,
+}
+
+const PAIRS: [(Side, &str, &str); 4] = [
+    (Side::Client, "cert-file", "key-file"),
+    (Side::Client, "client-cert-file", "client-key-file"),
+    (Side::Peer, "peer-cert-file", "peer-key-file"),
+    (Side::Peer, "peer-client-cert-file", "peer-client-key-file"),
+];
+const TRUST: [(Side, &str); 2] = [(Side::Client, "trusted-ca-file"), (Side::Peer, "peer-trusted-ca-file")];
+
+/// Prints only certificate blocks, because a certificate file can also contain the key.
+const READ: &str = r#"set -eu
+for file; do
+  stat -L -c '|%U %G %a' -- "$file"
+  sed -n '/-----BEGIN CERTIFICATE-----/,/-----END /{/PRIVATE KEY/q;p;}' -- "$file"
+  echo
+done"#;
+
+impl TlsFiles {
+    /// Reads the certificates that `config` names, in one round trip.
+    ///
+    /// # Errors
+    /// A file is missing or contains no certificate.
+    pub async fn read(host: &Host, config: &MemberConfig) -> Result<Self, String> {
+        let settings = PAIRS.iter().map(|pair| pair.1).chain(TRUST.iter().map(|trust| trust.1));
+        let mut paths: Vec<String> = settings.filter_map(|name| config.path(name)).collect();
+        paths.sort();
+        paths.dedup();
+        if paths.is_empty() {
+            return Ok(Self::default());
+        }
+        let arguments: Vec<&str> = paths.iter().map(String::as_str).collect();
+        let output = host.run(Command::script(READ, &arguments).root()).await.map_err(|error| error.to_string())?;
+        if !output.success() {
+            return Err(format!("cannot read the TLS files: {}", String::from_utf8_lossy(&output.stderr).trim()));
+        }
+        let text = output.text();
+        let contents = arguments.into_iter().zip(text.split('|').skip(1));
+        Self::of(config, &contents.filter_map(|(path, text)| Some((path, parse(text)?))).collect())
+    }
+
+    fn of(config: &MemberConfig, contents: &BTreeMap<&str, (Ownership, &str)>) -> Result<Self, String> {
+        let content = |path: &str| {
+            let (ownership, pem) = contents.get(path).ok_or_else(|| format!("cannot read {path}"))?;
+            let info = quorate_pki::inspect(pem).map_err(|error| format!("{path}: {error}"))?;
+            Ok::<_, String>((ownership.clone(), info))
+        };
+        let mut files = Self::default();
+        for (side, certificate, key) in PAIRS {
+            let (Some(certificate), Some(key)) = (config.path(certificate), config.path(key)) else { continue };
+            match files.pairs.iter_mut().find(|pair| pair.certificate == certificate) {
+                Some(pair) if pair.sides.contains(&side) => {}
+                Some(pair) => pair.sides.push(side),
+                None => {
+                    let (ownership, info) = content(&certificate)?;
+                    files.pairs.push(KeyPairFiles { sides: vec![side], certificate, key, ownership, info });
+                }
+            }
+        }
+        for (side, setting) in TRUST {
+            let Some(path) = config.path(setting) else { continue };
+            match files.trust.iter_mut().find(|file| file.path == path) {
+                Some(file) => file.sides.push(side),
+                None => {
+                    let (ownership, CertificateInfo { pem, .. }) = content(&path)?;
+                    let cas = quorate_pki::inspect_each(&pem);
+                    files.trust.push(TrustFile { sides: vec![side], path, ownership, pem, cas });
+                }
+            }
+        }
+        Ok(files)
+    }
+}
+
+/// Splits what `READ` prints for one file into its ownership and its certificates.
+fn parse(text: &str) -> Option<(Ownership, &str)> {
+    let (head, pem) = text.split_once('\n')?;
+    let mut words = head.split_whitespace();
+    let (owner, group, mode) = (words.next()?, words.next()?, words.next()?);
+    Some((Ownership::new(owner, group, u32::from_str_radix(mode, 8).ok()?), pem))
+}

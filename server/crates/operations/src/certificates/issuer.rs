@@ -1,0 +1,97 @@
+//! Chooses the source of a member certificate that the other members will accept.
+
+use super::TlsFiles;
+use crate::effect::Issuer;
+use quorate_domain::{
+    Timestamp,
+    names::is_loopback,
+    pki::{CaSlot, CertificateInfo, ClusterPki, Validity},
+    plan::{Check, Verdict},
+};
+
+/// The source of a certificate for `member`. `names` are the hosts in its URLs, and `files` are the TLS files of a
+/// running member. An uploaded certificate takes precedence over the CA until it is about to expire.
+///
+/// # Errors
+/// A failed check that says what to import.
+pub fn issuer(
+    pki: &ClusterPki,
+    member: &str,
+    names: &[String],
+    files: &TlsFiles,
+    now: Timestamp,
+) -> Result<Issuer, Check> {
+    let failed = |answer: String, advice: &str| Check::new("certificate", member, Verdict::Fail, answer, advice);
+    let from_ca = match &pki.current {
+        Some(ca) => usable(ca, files, now)
+            .map(|()| Issuer::Ca(CaSlot::Current))
+            .map_err(|why| failed(format!("the CA {why}"), "Import the CA that the members trust, or rotate the CA")),
+        None => Err(failed(
+            "the console has neither the CA key nor a certificate for this member".into(),
+            &format!("On the Security tab, import the cluster's CA or upload a certificate for {member}"),
+        )),
+    };
+    let Some(supplied) = pki.supplied.get(member) else { return from_ca };
+    if from_ca.is_ok() && supplied.validity(now) != Validity::Valid {
+        return from_ca;
+    }
+    let refused = |why: String| {
+        failed(format!("the uploaded certificate {why}"), &format!("Upload another certificate for {member}"))
+    };
+    usable(supplied, files, now).map_err(refused)?;
+    let missing = names.iter().filter(|name| !is_loopback(name) && !quorate_pki::covers(supplied, name));
+    match missing.map(String::as_str).collect::<Vec<_>>().as_slice() {
+        [] => Ok(Issuer::Supplied { member: member.to_owned() }),
+        missing => Err(refused(format!("lacks the subject alternative names {}", missing.join(", ")))),
+    }
+}
+
+fn usable(info: &CertificateInfo, files: &TlsFiles, now: Timestamp) -> Result<(), String> {
+    quorate_pki::check_dates(&info.pem, now).map_err(|error| error.to_string())?;
+    match files.trust.iter().find(|file| !quorate_pki::trusts(&file.pem, &info.pem, now)) {
+        Some(file) => Err(format!("\"{}\" does not chain to a valid CA in {}", info.subject, file.path)),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        certificates::{Side, TrustFile},
+        steps::files::Ownership,
+    };
+    use quorate_pki::{Authority, inspect};
+
+    const NOW: Timestamp = Timestamp(1_800_000_000_000);
+    const YEAR: i64 = 365 * 86_400_000;
+
+    fn trusting(ca: &Authority) -> TlsFiles {
+        let (ownership, pem) = (Ownership::new("root", "root", 0o644), ca.pair().certificate.clone());
+        let file = TrustFile { sides: vec![Side::Peer], path: "/ca.pem".into(), ownership, pem, cas: Vec::new() };
+        TlsFiles { pairs: Vec::new(), trust: vec![file] }
+    }
+
+    #[test]
+    fn the_ca_must_be_present_trusted_and_valid() {
+        let [ca, other] = ["a", "b"].map(|name| Authority::generate(name, NOW).expect("a CA"));
+        let pki = ClusterPki { current: inspect(&ca.pair().certificate).ok(), ..ClusterPki::default() };
+        let refusal = |pki, files, now| issuer(pki, "m1", &[], &files, now).expect_err("refused").answer;
+        assert_eq!(issuer(&pki, "m1", &[], &trusting(&ca), NOW), Ok(Issuer::Ca(CaSlot::Current)));
+        assert!(refusal(&pki, trusting(&other), NOW).contains("/ca.pem"));
+        assert!(refusal(&pki, trusting(&ca), NOW.plus_millis(11 * YEAR)).contains("expired"));
+        assert!(refusal(&ClusterPki::default(), trusting(&ca), NOW).contains("neither"));
+    }
+
+    #[test]
+    fn an_uploaded_certificate_needs_every_name_and_yields_to_the_ca_when_it_expires() {
+        let ca = Authority::generate("a", NOW).expect("a CA");
+        let pair = ca.issue_member("m1", &["10.0.0.1".into()], NOW).expect("issued");
+        let supplied = [("m1".to_owned(), inspect(&pair.certificate).expect("readable"))].into();
+        let pki = ClusterPki { current: inspect(&ca.pair().certificate).ok(), supplied, ..ClusterPki::default() };
+        let choose = |name: &str, now| issuer(&pki, "m1", &[name.into(), "localhost".into()], &trusting(&ca), now);
+        assert_eq!(choose("10.0.0.1", NOW), Ok(Issuer::Supplied { member: "m1".into() }));
+        assert!(choose("10.0.0.2", NOW).expect_err("refused").answer.ends_with("names 10.0.0.2"));
+        assert_eq!(choose("10.0.0.1", NOW.plus_millis(YEAR)), Ok(Issuer::Ca(CaSlot::Current)));
+    }
+}

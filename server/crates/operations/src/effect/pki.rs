@@ -1,0 +1,122 @@
+//! Work with CAs and certificates. An effect names a CA by its slot, so no key enters a plan.
+
+use super::{Action, Effect};
+use quorate_domain::{SecretId, pki::CaSlot};
+use serde::{Deserialize, Serialize};
+
+/// The source of a member certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Issuer {
+    /// A CA of the cluster issues a new one.
+    Ca(CaSlot),
+    /// A user uploaded it.
+    Supplied {
+        /// The member name under which it is stored.
+        member: String,
+    },
+}
+
+/// Work with the certificates of the operation's cluster. `WriteCertificate` and `WriteTrust` need a host lane.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PkiWork {
+    /// Generates a CA unless the slot is filled.
+    CreateCa {
+        /// The slot.
+        slot: CaSlot,
+    },
+    /// Empties a slot: the rollback of `CreateCa`.
+    DiscardCa {
+        /// The slot.
+        slot: CaSlot,
+    },
+    /// Records whether all members trust the next CA. While they do, it issues the client certificates.
+    NextCaTrusted {
+        /// False in a rollback.
+        trusted: bool,
+    },
+    /// The next CA, if there is one, replaces the current CA. Uploaded member certificates are discarded.
+    ActivateNextCa,
+    /// Writes a certificate for server and client authentication, and its key with mode 0600.
+    WriteCertificate {
+        /// The source.
+        issuer: Issuer,
+        /// The Common Name; empty for none.
+        common_name: String,
+        /// DNS names and IP addresses.
+        names: Vec<String>,
+        /// Path of the certificate.
+        certificate: String,
+        /// Path of the key.
+        key: String,
+        /// Owner of both files: the user that runs etcd.
+        owner: String,
+        /// Group of both files.
+        group: String,
+    },
+    /// Writes a file of trusted CAs.
+    WriteTrust {
+        /// The cluster's CAs to include.
+        cas: Vec<CaSlot>,
+        /// More CA certificates, in PEM.
+        also: String,
+        /// Path.
+        path: String,
+        /// Owner.
+        owner: String,
+        /// Group.
+        group: String,
+    },
+    /// Creates or updates the console's credentials. The login and the Common Name are kept.
+    ConsoleCredentials {
+        /// The secret that holds them.
+        access: SecretId,
+        /// The CA that issues a new client certificate. None keeps the certificate.
+        issuer: Option<CaSlot>,
+        /// The cluster's CAs to trust.
+        trust: Vec<CaSlot>,
+        /// More CA certificates to trust, in PEM.
+        also: String,
+    },
+}
+
+impl From<PkiWork> for Action {
+    fn from(work: PkiWork) -> Self {
+        Effect::Pki(work).into()
+    }
+}
+
+impl PkiWork {
+    /// One line for the review page and the step's output.
+    pub fn summary(&self) -> String {
+        match self {
+            Self::CreateCa { slot } => {
+                format!("generate the {} CA unless it exists; its key stays encrypted in the console", slot.as_str())
+            }
+            Self::DiscardCa { slot } => format!("delete the {} CA from the console", slot.as_str()),
+            Self::NextCaTrusted { trusted } => {
+                format!("issue client certificates from the {} CA", if *trusted { "next" } else { "current" })
+            }
+            Self::ActivateNextCa => "make the next CA the current CA and delete the previous CA's key".into(),
+            Self::WriteCertificate { issuer, names, certificate, key, owner, group, .. } => {
+                let source = match issuer {
+                    Issuer::Ca(slot) => format!("a certificate from the {} CA for {}", slot.as_str(), names.join(", ")),
+                    Issuer::Supplied { member } => format!("the uploaded certificate of {member}"),
+                };
+                format!("write {source} to {certificate}, and its key to {key} ({owner}:{group} 0600)")
+            }
+            Self::WriteTrust { cas, also, path, .. } => format!("write {} to {path}", trusted(cas, also)),
+            Self::ConsoleCredentials { issuer, trust, also, .. } => {
+                let issue = |slot: CaSlot| format!(" and issue its client certificate from the {} CA", slot.as_str());
+                format!("make the console trust {}{}", trusted(trust, also), issuer.map(issue).unwrap_or_default())
+            }
+        }
+    }
+}
+
+fn trusted(cas: &[CaSlot], also: &str) -> String {
+    let own = cas.iter().map(|slot| format!("the {} CA", slot.as_str()));
+    let others = quorate_pki::inspect_each(also).into_iter().map(|ca| format!("\"{}\"", ca.subject));
+    own.chain(others).collect::<Vec<_>>().join(" and ")
+}

@@ -1,0 +1,70 @@
+//! Runs certificate effects. A key travels to its host on standard input and appears in no command line or output.
+
+use super::StepExecutor;
+use crate::{
+    effect::{PkiWork, Place},
+    error::OperationError,
+};
+use quorate_pki::KeyPair;
+use quorate_remote::{Command, PutFile};
+use secrecy::ExposeSecret;
+
+/// $1 key path, $2 certificate path, $3 owner, $4 group, $5 certificate, $6 size of the key file on standard input.
+/// etcd reads both files at each handshake, so they are renamed back to back. If the paths are equal, the key file
+/// already contains the certificate.
+const WRITE_PAIR: &str = r#"set -eu
+key=$1.quorate-new certificate=$2.quorate-new
+trap 'rm -f -- "$key" "$certificate"' EXIT
+trap 'exit 143' HUP INT TERM
+umask 022
+mkdir -p -- "${1%/*}/" "${2%/*}/"
+umask 077
+install -o "$3" -g "$4" -m 0600 -T -- /dev/stdin "$key"
+[ "$(stat -c %s -- "$key")" = "$6" ] || { echo "the transfer was truncated" >&2; exit 1; }
+[ "$1" = "$2" ] || printf %s "$5" | install -o "$3" -g "$4" -m 0644 -T -- /dev/stdin "$certificate"
+sync -- "$key" "$certificate"
+mv -T -- "$key" "$1"
+[ "$1" = "$2" ] || mv -T -- "$certificate" "$2"
+sync -- "${1%/*}/" "${2%/*}/"
+if command -v restorecon >/dev/null 2>&1; then restorecon -- "$1" "$2"; fi
+"#;
+
+impl StepExecutor {
+    pub(super) async fn pki_work(&self, place: &Place, work: &PkiWork) -> Result<(), OperationError> {
+        let (Some(store), Some(cluster)) = (self.planner.inventory.certificate_store(), &self.task.cluster) else {
+            return Err(OperationError::Verify("the operation has no cluster with certificates".into()));
+        };
+        self.say(place, work.summary());
+        match work {
+            PkiWork::WriteCertificate { issuer, common_name, names, certificate, key, owner, group } => {
+                let pair = store.member_certificate(cluster, issuer, common_name, names).await;
+                let command = write_pair(&pair.map_err(OperationError::Verify)?, [key, certificate, owner, group]);
+                let (name, host) = self.host(place).await?;
+                let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
+                if output.success() {
+                    return Ok(());
+                }
+                let why = host.redact(String::from_utf8_lossy(&output.stderr).trim().to_owned());
+                Err(OperationError::Verify(format!("{}: cannot write {certificate} and {key}: {why}", place.name())))
+            }
+            PkiWork::WriteTrust { cas, also, path, owner, group } => {
+                let pem = store.trust(cluster, cas, also).await.map_err(OperationError::Verify)?;
+                let (name, host) = self.host(place).await?;
+                let file = PutFile { path, owner, group, mode: 0o644, content: pem.as_bytes() };
+                host.put_file(&file).await.map_err(|source| OperationError::Host { host: name, source })
+            }
+            _ => store.apply(cluster, work).await.map_err(OperationError::Verify),
+        }
+    }
+}
+
+fn write_pair(pair: &KeyPair, [key, certificate, owner, group]: [&str; 4]) -> Command {
+    let mut content = pair.key.expose_secret().to_owned();
+    if key == certificate {
+        content.push_str(&pair.certificate);
+    }
+    let size = content.len().to_string();
+    Command::script(WRITE_PAIR, &[key, certificate, owner, group, &pair.certificate, &size])
+        .root()
+        .stdin(content.into_bytes())
+}
