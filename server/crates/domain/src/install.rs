@@ -3,7 +3,7 @@
 //! `operations::kinds::install_cluster`.
 
 use crate::{
-    cluster::{Reach, Scheme},
+    cluster::{GUIDES_UNIT, Reach, Scheme},
     ids::HostId,
     names,
     problem::FieldError,
@@ -24,7 +24,8 @@ pub enum BinarySource {
     /// The console downloads and verifies the archive once, then uploads it to the hosts. For hosts without internet
     /// access.
     Push,
-    /// The requested version is already in /usr/bin on every host.
+    /// The requested version is already on every host: in /usr/bin, or for a new member in the same directory as on
+    /// the other members.
     Installed,
     /// Each host's package manager (apt, dnf) installs etcd and holds it at that version.
     Package,
@@ -34,6 +35,37 @@ impl BinarySource {
     /// Whether a release's archive is brought to the hosts.
     pub fn brings_archive(&self) -> bool {
         matches!(self, Self::Download | Self::Push)
+    }
+}
+
+/// Where an install and the distribution packages put etcd's binaries.
+pub const BIN_DIR: &str = "/usr/bin";
+
+/// The paths and names that a new member occupies on its host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Footprint {
+    /// The data directory.
+    pub data_dir: String,
+    /// The directory of etcd, etcdctl and etcdutl.
+    pub bin_dir: String,
+    /// The systemd unit.
+    pub unit: String,
+    /// The user that etcd runs as.
+    pub user: String,
+    /// The unit file and drop-ins that are copied from another member.
+    pub unit_files: Vec<String>,
+}
+
+impl Footprint {
+    /// The footprint of an install, with its data in `data_dir`.
+    pub fn new(data_dir: &str) -> Self {
+        Self {
+            data_dir: data_dir.into(),
+            bin_dir: BIN_DIR.into(),
+            unit: GUIDES_UNIT.into(),
+            user: "etcd".into(),
+            unit_files: Vec::new(),
+        }
     }
 }
 
@@ -81,7 +113,7 @@ pub struct InstallParams {
     /// `initial-cluster-token`; generated if empty.
     #[serde(default)]
     pub token: String,
-    /// URL scheme. This release supports only `http`.
+    /// URL scheme. `https` creates a CA for the cluster and requires certificates from peers and clients.
     #[serde(default)]
     pub scheme: Scheme,
     /// Connection mode for the client ports.
@@ -187,9 +219,6 @@ impl InstallParams {
         }
         if !self.token.is_empty() {
             check("token", names::check_name(&self.token));
-        }
-        if self.scheme == Scheme::Https {
-            check("scheme", Err("This release can install only http clusters; mutual TLS is not supported yet".into()));
         }
         check("quota", in_range(self.quota.0, 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd recommends at most 8 GiB)"));
         check("auto_compaction_hours", in_range(self.auto_compaction_hours.into(), 0, 720, "0 (off) to 720 hours"));
