@@ -1,0 +1,61 @@
+//! The command that opens a port in a host's firewall. The console shows it and never changes a firewall itself.
+
+use crate::{command::Command, host::Host};
+use quorate_domain::plan::{Check, Verdict};
+
+/// $1 an address or name of this host. Prints `ufw`, or `firewalld` and the zone that filters traffic to that address.
+const PROBE: &str = r#"if firewall-cmd --state >/dev/null 2>&1; then
+  address=$(getent ahosts "$1" | { read -r address rest; echo "${address:-$1}"; })
+  device=$(ip -o addr show to "$address" 2>/dev/null | { read -r index device rest; echo "$device"; })
+  zone=$(firewall-cmd --get-zone-of-interface="$device" 2>/dev/null) || zone=$(firewall-cmd --get-default-zone)
+  echo "firewalld $zone"
+elif ufw status 2>/dev/null | grep -qx 'Status: active'; then
+  echo ufw
+fi
+"#;
+
+/// Adds the command that opens `port` to a port check that did not pass, if firewalld or ufw is active on `host`.
+/// `host` is the destination of the failed connection and `address` is the address that was tried.
+pub async fn advise(check: Check, host: Option<&Host>, address: &str, port: u16) -> Check {
+    let Some(host) = host.filter(|_| check.verdict != Verdict::Pass) else { return check };
+    let Ok(output) = host.run_ok(Command::script(PROBE, &[address]).root()).await else { return check };
+    match open_command(output.text().trim(), port) {
+        Some((firewall, command)) => {
+            let advice = format!("{firewall} is active on {}. To open the port, run as root: {command}", host.name());
+            Check { advice, ..check }
+        }
+        None => check,
+    }
+}
+
+/// The firewall's name and its command, from the output of [`PROBE`].
+fn open_command(probed: &str, port: u16) -> Option<(&'static str, String)> {
+    if probed == "ufw" {
+        return Some(("ufw", format!("ufw allow {port}/tcp")));
+    }
+    let plain = |c: char| c.is_ascii_alphanumeric() || "_-+/".contains(c);
+    let zone = probed.strip_prefix("firewalld ").filter(|zone| zone.chars().all(plain))?;
+    // Not `--reload`: it would discard the host's other runtime rules.
+    let rule = format!("--zone={zone} --add-port={port}/tcp");
+    Some(("firewalld", format!("firewall-cmd {rule} && firewall-cmd --permanent {rule}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_firewall_has_its_command_and_other_output_has_none() {
+        let command = |probed| open_command(probed, 2380).map(|(_, command)| command);
+        assert_eq!(command("ufw").as_deref(), Some("ufw allow 2380/tcp"));
+        assert_eq!(
+            command("firewalld work").as_deref(),
+            Some(
+                "firewall-cmd --zone=work --add-port=2380/tcp && firewall-cmd --permanent --zone=work --add-port=2380/tcp"
+            )
+        );
+        for other in ["", "firewalld", "firewalld a; reboot"] {
+            assert_eq!(command(other), None, "{other}");
+        }
+    }
+}
