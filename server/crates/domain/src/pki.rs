@@ -95,8 +95,6 @@ pub struct ClusterPki {
     pub current: Option<CertificateInfo>,
     /// The CA that `rotate_ca` switches to.
     pub next: Option<CertificateInfo>,
-    /// Whether all members trust the next CA. It then issues the client certificates.
-    pub next_trusted: bool,
     /// Uploaded member certificates, by member name.
     pub supplied: BTreeMap<String, CertificateInfo>,
     /// The console's own client certificate.
@@ -112,7 +110,6 @@ impl Default for ClusterPki {
         Self {
             current: None,
             next: None,
-            next_trusted: false,
             supplied: BTreeMap::new(),
             console: None,
             console_trust: String::new(),

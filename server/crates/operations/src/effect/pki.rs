@@ -31,11 +31,6 @@ pub enum PkiWork {
         /// The slot.
         slot: CaSlot,
     },
-    /// Records whether all members trust the next CA. While they do, it issues the client certificates.
-    NextCaTrusted {
-        /// False in a rollback.
-        trusted: bool,
-    },
     /// The next CA, if there is one, replaces the current CA. Uploaded member certificates are discarded.
     ActivateNextCa,
     /// Writes a certificate for server and client authentication, and its key with mode 0600.
@@ -68,7 +63,8 @@ pub enum PkiWork {
         /// Group.
         group: String,
     },
-    /// Creates or updates the console's credentials. The login and the Common Name are kept.
+    /// Creates or updates the console's credentials. The login and the Common Name are kept. Once `trust` includes
+    /// the next CA, that CA also issues the client certificates, so the members must trust it by then.
     ConsoleCredentials {
         /// The secret that holds them.
         access: SecretId,
@@ -95,9 +91,6 @@ impl PkiWork {
                 format!("generate the {} CA unless it exists; its key stays encrypted in the console", slot.as_str())
             }
             Self::DiscardCa { slot } => format!("delete the {} CA from the console", slot.as_str()),
-            Self::NextCaTrusted { trusted } => {
-                format!("issue client certificates from the {} CA", if *trusted { "next" } else { "current" })
-            }
             Self::ActivateNextCa => "make the next CA the current CA and delete the previous CA's key".into(),
             Self::WriteCertificate { issuer, names, certificate, key, owner, group, .. } => {
                 let source = match issuer {
