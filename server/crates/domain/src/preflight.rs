@@ -14,6 +14,7 @@ pub use reach::{client_port_check, forwarding_check, port_check};
 
 use crate::{
     host::{DiskLatency, HostFacts, HostSummary, Trust, USUAL_DATA_DIR, USUAL_PORTS},
+    install::Footprint,
     plan::{Check, Verdict},
 };
 
@@ -41,7 +42,7 @@ pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts);
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
     if host.operation.is_none() && host.cluster.is_none() {
-        checks.extend(place::checks(&host.name, facts, USUAL_DATA_DIR, USUAL_PORTS));
+        checks.extend(place::checks(&host.name, facts, &Footprint::new(USUAL_DATA_DIR), USUAL_PORTS));
     }
     checks
 }

@@ -6,7 +6,7 @@ mod parse;
 pub use parse::{Moment, parse};
 
 use crate::{classify, command::Command, error::RemoteError, host::Host};
-use quorate_domain::{Timestamp, host::HostFacts};
+use quorate_domain::{Timestamp, host::HostFacts, install::Footprint};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -19,6 +19,19 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// # Errors
 /// Why the host was not reached, or `Garbled` for an answer that cannot be read.
 pub async fn gather(host: &Host, data_dir: &str, ports: &[u16], now: Timestamp) -> Result<HostFacts, RemoteError> {
+    gather_for(host, &Footprint::new(data_dir), ports, now).await
+}
+
+/// Like [`gather`], for a member with other paths, unit or user than an install uses.
+///
+/// # Errors
+/// As [`gather`].
+pub async fn gather_for(
+    host: &Host,
+    footprint: &Footprint,
+    ports: &[u16],
+    now: Timestamp,
+) -> Result<HostFacts, RemoteError> {
     let started = Instant::now();
     host.connect().await?;
     let asked = Instant::now();
@@ -35,7 +48,8 @@ pub async fn gather(host: &Host, data_dir: &str, ports: &[u16], now: Timestamp) 
         give_or_take: half,
         host_nanos: clock.text().trim().parse().ok(),
     };
-    let mut args = vec!["/bin/sh".to_owned(), "-s".into(), "--".into(), data_dir.into()];
+    let Footprint { data_dir, bin_dir, unit, user, .. } = footprint.clone();
+    let mut args = vec!["/bin/sh".to_owned(), "-s".into(), "--".into(), data_dir, bin_dir, unit, user];
     args.extend(ports.iter().map(u16::to_string));
     let probe = Command::new(args).stdin(PROBE).deadline(DEADLINE).cap(2 << 20);
     let output = match host.run_ok(probe.clone().root()).await {

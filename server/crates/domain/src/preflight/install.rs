@@ -3,15 +3,21 @@
 use super::{check, disk_check, machine_checks, pass_or, place, source};
 use crate::{
     host::{DiskLatency, HostFacts, HostSummary},
-    install::InstallParams,
+    install::{Footprint, InstallParams},
     plan::{Check, Verdict},
 };
 
-/// Checks of one host for an install that `params` describes; `address` is the member's.
-pub fn install_checks(host: &HostSummary, facts: &HostFacts, params: &InstallParams, address: &str) -> Vec<Check> {
+/// Checks of one host for an install that `params` describes; `address` and `footprint` are the member's.
+pub fn install_checks(
+    host: &HostSummary,
+    facts: &HostFacts,
+    params: &InstallParams,
+    address: &str,
+    footprint: &Footprint,
+) -> Vec<Check> {
     let name = host.name.as_str();
     let mut checks = machine_checks(host, facts);
-    checks.extend(facts.disk.as_ref().map(|disk| latency_check(name, disk, &params.data_dir)));
+    checks.extend(facts.disk.as_ref().map(|disk| latency_check(name, disk, &footprint.data_dir)));
     let claimed = host.operation.is_some() || host.cluster.is_some();
     checks.push(check(
         "free_host",
@@ -24,7 +30,7 @@ pub fn install_checks(host: &HostSummary, facts: &HostFacts, params: &InstallPar
         },
         "Select another host, or wait for the other operation to finish",
     ));
-    checks.extend(place::checks(name, facts, &params.data_dir, [params.client_port, params.peer_port]));
+    checks.extend(place::checks(name, facts, footprint, [params.client_port, params.peer_port]));
     checks.push(check(
         "address",
         name,
@@ -36,7 +42,7 @@ pub fn install_checks(host: &HostSummary, facts: &HostFacts, params: &InstallPar
         },
         "The member listens on this address; use an address that is assigned to the host",
     ));
-    checks.push(source::source_check(name, facts, params));
+    checks.push(source::source_check(name, facts, params, &footprint.bin_dir));
     checks
 }
 
@@ -64,7 +70,7 @@ mod tests {
     use crate::{host::PortInUse, wide::Wide};
 
     fn failed(facts: &HostFacts) -> Vec<String> {
-        install_checks(&host(), facts, &params(), "10.77.0.11")
+        install_checks(&host(), facts, &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"))
             .into_iter()
             .filter(|c| c.verdict == Verdict::Fail)
             .map(|c| c.name)
@@ -100,7 +106,7 @@ mod tests {
             let mut spoiled = facts();
             spoil(&mut spoiled);
             assert_eq!(failed(&spoiled), [name]);
-            let all = install_checks(&host(), &spoiled, &params(), "10.77.0.11");
+            let all = install_checks(&host(), &spoiled, &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"));
             assert!(all.iter().filter(|c| c.verdict != Verdict::Pass).all(|c| !c.advice.is_empty()));
         }
     }
@@ -110,8 +116,7 @@ mod tests {
         let mut f = facts();
         f.disk = Some(DiskLatency { mean_micros: 800, max_micros: 900, writes: 50, dir: "/var/lib/etcd".into() });
         let verdict = |data_dir: &str| {
-            let params = InstallParams { data_dir: data_dir.into(), ..params() };
-            let all = install_checks(&host(), &f, &params, "10.77.0.11");
+            let all = install_checks(&host(), &f, &params(), "10.77.0.11", &Footprint::new(data_dir));
             let mut of_disk = all.into_iter().filter(|c| c.name == "disk_latency");
             let found = of_disk.next().map(|c| (c.verdict, c.answer)).expect("said");
             assert_eq!(of_disk.next(), None);
@@ -125,7 +130,10 @@ mod tests {
     #[test]
     fn no_check_is_made_twice() {
         let mut names: Vec<String> =
-            install_checks(&host(), &facts(), &params(), "10.77.0.11").into_iter().map(|c| c.name).collect();
+            install_checks(&host(), &facts(), &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"))
+                .into_iter()
+                .map(|c| c.name)
+                .collect();
         let count = names.len();
         names.sort();
         names.dedup();

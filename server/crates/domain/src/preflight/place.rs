@@ -5,12 +5,13 @@ use super::{BIN_FREE_MIN, DATA_FREE_MIN, check, mib, pass_or};
 use crate::{
     etcd_conf::{DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
     host::{EtcdFacts, HostFacts},
+    install::Footprint,
     plan::{Check, Verdict},
 };
 
-/// Checks of the host `name` for an etcd with its data in `data_dir`, listening on `ports`.
-pub(super) fn checks(name: &str, facts: &HostFacts, data_dir: &str, ports: [u16; 2]) -> Vec<Check> {
-    let etcd = &facts.etcd;
+/// Checks of the host `name` for an etcd with this footprint, listening on `ports`.
+pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &Footprint, ports: [u16; 2]) -> Vec<Check> {
+    let (etcd, data_dir) = (&facts.etcd, &footprint.data_dir);
     let mut checks = vec![
         check(
             "etcd_running",
@@ -20,7 +21,7 @@ pub(super) fn checks(name: &str, facts: &HostFacts, data_dir: &str, ports: [u16;
             "The console does not replace a running etcd. Select another host, or stop etcd manually if it is \
              not needed",
         ),
-        unit(name, etcd),
+        unit(name, etcd, footprint),
         check(
             "data_dir",
             name,
@@ -59,44 +60,48 @@ pub(super) fn checks(name: &str, facts: &HostFacts, data_dir: &str, ports: [u16;
         "bin_free",
         name,
         pass_or(facts.bin_free.0 >= BIN_FREE_MIN, Verdict::Fail),
-        format!("{} free for /usr/bin", mib(facts.bin_free.0)),
+        format!("{} free for {}", mib(facts.bin_free.0), footprint.bin_dir),
         "Extracting the binaries requires 200 MiB",
     ));
     checks
 }
 
-/// Whether systemd would run etcd as the guide's unit with the console's drop-in says, and nothing else.
-fn unit(name: &str, etcd: &EtcdFacts) -> Check {
+/// Whether systemd would load the unit and drop-ins that the plan writes, and nothing else.
+fn unit(name: &str, etcd: &EtcdFacts, footprint: &Footprint) -> Check {
     let failed = |answer: String, advice: &str| check("unit", name, Verdict::Fail, answer, advice);
-    // The console's own lies there beside a package.
-    let own = |path: &str| path == UNIT_PATH || (path == LOCAL_UNIT_PATH && etcd.local_unit.as_deref() == Some(UNIT));
-    let foreign: Vec<&str> = etcd.unit_drop_ins.iter().map(String::as_str).filter(|p| *p != DROP_IN_PATH).collect();
+    let unit = &footprint.unit;
+    let planned = |path: &str| footprint.unit_files.iter().any(|file| file == path);
+    // A vendor unit is replaced or overridden. The console's own unit from an earlier install is replaced.
+    let own = |path: &str| {
+        planned(path)
+            || path.starts_with("/usr/lib/systemd/system/")
+            || (path == LOCAL_UNIT_PATH && etcd.local_unit.as_deref() == Some(UNIT))
+    };
+    let drop_ins = etcd.unit_drop_ins.iter().map(String::as_str);
+    let foreign: Vec<&str> = drop_ins.filter(|path| *path != DROP_IN_PATH && !planned(path)).collect();
     match (etcd.unit_load.as_deref(), etcd.unit_path.as_deref()) {
         (Some("masked"), _) => failed(
-            "etcd.service is masked".into(),
-            "systemd cannot start a masked unit. Find out why it was masked, then run systemctl unmask \
-             etcd.service",
+            format!("{unit} is masked"),
+            &format!(
+                "systemd cannot start a masked unit. Find out why it was masked, then run systemctl unmask {unit}"
+            ),
         ),
         (_, Some(path)) if !own(path) => failed(
-            format!("systemd loads etcd.service from {path}"),
-            "This file would override the unit that the console writes to /usr/lib/systemd/system. Remove it, \
-             then run systemctl daemon-reload",
+            format!("systemd loads {unit} from {path}"),
+            "This file would override the unit that the console installs. Remove it, then run systemctl daemon-reload",
         ),
         _ if !foreign.is_empty() => failed(
             format!("overridden by {}", foreign.join(", ")),
             "Drop-in files change how etcd runs without the console's knowledge. Remove them, then run \
              systemctl daemon-reload",
         ),
-        (_, Some(_)) => {
-            let answer = match etcd.unit_file() {
-                (LOCAL_UNIT_PATH, None) => {
-                    format!("the packaged unit is kept; the console's unit in {LOCAL_UNIT_PATH} will override it")
-                }
-                (path, _) => format!("installation replaces {path}; a rollback restores it"),
-            };
-            check("unit", name, Verdict::Pass, answer, "")
+        (_, Some(path)) if etcd.packaged && path == UNIT_PATH => {
+            check("unit", name, Verdict::Pass, "the packaged unit is not modified", "")
         }
-        (_, None) => check("unit", name, Verdict::Pass, "no conflicting etcd.service", ""),
+        (_, Some(path)) => {
+            check("unit", name, Verdict::Pass, format!("installation replaces {path}; a rollback restores it"), "")
+        }
+        (_, None) => check("unit", name, Verdict::Pass, format!("no conflicting {unit}"), ""),
     }
 }
 
@@ -146,7 +151,7 @@ mod tests {
             let said = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
             (facts.etcd.unit_load, facts.etcd.unit_path) = (said(load), said(path));
             facts.etcd.unit_drop_ins = drop_ins.iter().map(|path| (*path).to_owned()).collect();
-            let all = checks("lab1", &facts, USUAL_DATA_DIR, USUAL_PORTS);
+            let all = checks("lab1", &facts, &Footprint::new(USUAL_DATA_DIR), USUAL_PORTS);
             let unit = all.into_iter().find(|c| c.name == "unit").expect("checked");
             assert_eq!(unit.verdict == Verdict::Pass, unit.advice.is_empty());
             unit.verdict
@@ -168,7 +173,7 @@ mod tests {
             let mut facts = sample::facts();
             facts.etcd.unit_load = Some("loaded".into());
             (facts.etcd.unit_path, facts.etcd.local_unit) = (Some(LOCAL_UNIT_PATH.into()), Some(text.into()));
-            unit("lab1", &facts.etcd).verdict
+            unit("lab1", &facts.etcd, &Footprint::new(USUAL_DATA_DIR)).verdict
         };
         assert_eq!((verdict(UNIT), verdict("[Service]\n")), (Verdict::Pass, Verdict::Fail));
     }

@@ -3,20 +3,25 @@
 use super::check;
 use crate::{
     host::HostFacts,
-    install::{BinarySource, InstallParams},
+    install::{BIN_DIR, BinarySource, InstallParams},
     packages::{Packages, Pinned},
     plan::{Check, Verdict},
     version::Version,
 };
 
-/// What a member needs in /usr/bin.
+/// The programs that a member needs.
 const BINARIES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
 /// The one check of the source that `params` wants.
-pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams) -> Check {
+pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams, bin_dir: &str) -> Check {
     let (verdict, answer, advice) = match params.source {
-        BinarySource::Installed => installed(facts, params.version),
-        BinarySource::Download | BinarySource::Push => brought(facts, params.source == BinarySource::Push),
+        BinarySource::Installed => installed(facts, params.version, bin_dir),
+        BinarySource::Download | BinarySource::Push => brought(facts, params.source == BinarySource::Push, bin_dir),
+        BinarySource::Package if bin_dir != BIN_DIR => (
+            Verdict::Fail,
+            format!("the members run {bin_dir}/etcd, but packages install etcd in {BIN_DIR}"),
+            "Install etcd from a release archive".into(),
+        ),
         BinarySource::Package => packaged(facts.packages.as_ref(), params.version),
     };
     check("binaries", name, verdict, answer, &advice)
@@ -25,21 +30,21 @@ pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams
 /// Verdict, answer and advice.
 type Said = (Verdict, String, String);
 
-fn installed(facts: &HostFacts, wanted: Version) -> Said {
+fn installed(facts: &HostFacts, wanted: Version, bin_dir: &str) -> Said {
     let there = |name: &&str| facts.etcd.binaries.iter().any(|(found, _)| found == name);
     let missing: Vec<&str> = BINARIES.into_iter().filter(|name| !there(name)).collect();
     let found = facts.etcd.binary_version;
     let answer = match found {
-        _ if !missing.is_empty() => format!("missing in /usr/bin: {}", missing.join(", ")),
-        Some(version) => format!("/usr/bin/etcd is {version}"),
-        None => "/usr/bin/etcd does not report its version".to_owned(),
+        _ if !missing.is_empty() => format!("missing in {bin_dir}: {}", missing.join(", ")),
+        Some(version) => format!("{bin_dir}/etcd is {version}"),
+        None => format!("{bin_dir}/etcd does not report its version"),
     };
     let fine = missing.is_empty() && found == Some(wanted);
-    let advice = format!("Install etcd, etcdctl and etcdutl {wanted} in /usr/bin, or let the console install them");
+    let advice = format!("Install etcd, etcdctl and etcdutl {wanted} in {bin_dir}, or let the console install them");
     (super::pass_or(fine, Verdict::Fail), answer, advice)
 }
 
-fn brought(facts: &HostFacts, push: bool) -> Said {
+fn brought(facts: &HostFacts, push: bool, bin_dir: &str) -> Said {
     let (will, advice) = if push {
         ("will be uploaded by the console", "Install tar and gzip")
     } else {
@@ -49,7 +54,7 @@ fn brought(facts: &HostFacts, push: bool) -> Said {
     let lacks = needs.into_iter().find(|(_, there)| !there);
     match (lacks, facts.etcd.binary_version) {
         (Some((what, _)), _) => (Verdict::Fail, format!("{what} is missing"), advice.into()),
-        (None, Some(version)) if facts.etcd.packaged => (
+        (None, Some(version)) if facts.etcd.packaged && bin_dir == BIN_DIR => (
             Verdict::Warn,
             format!(
                 "replaces packaged etcd {version}; the next package upgrade will overwrite the binaries and \
@@ -115,7 +120,7 @@ mod tests {
     fn verdict(source: BinarySource, spoil: impl Fn(&mut HostFacts)) -> (Verdict, String) {
         let mut facts = sample::facts();
         spoil(&mut facts);
-        let found = source_check("lab1", &facts, &InstallParams { source, ..sample::params() });
+        let found = source_check("lab1", &facts, &InstallParams { source, ..sample::params() }, BIN_DIR);
         assert!(found.verdict == Verdict::Pass || !found.advice.is_empty(), "{found:?}");
         (found.verdict, found.answer)
     }

@@ -133,7 +133,7 @@ fn merged_usr(path: &str) -> String {
 /// Those that systemd named, separated by spaces, and those that were found by themselves, each once. Drop-ins of other
 /// directories (`service.d` of all services) are nobody's of etcd.
 fn drop_ins<'a>(named: &'a str, found: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let of_etcd = |path: &&str| path.contains("/etcd.service.d/");
+    let of_etcd = |path: &&str| path.contains(".service.d/");
     let mut paths: Vec<String> = named.split_whitespace().chain(found).filter(of_etcd).map(merged_usr).collect();
     paths.sort();
     paths.dedup();
