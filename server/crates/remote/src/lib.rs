@@ -16,6 +16,7 @@ pub mod disk;
 pub mod error;
 pub mod facts;
 mod files;
+pub mod firewall;
 mod host;
 mod import;
 mod job;
