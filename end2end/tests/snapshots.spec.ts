@@ -29,7 +29,7 @@ test("a snapshot says how it is proven, and shows what lies beside it", async ({
   await page.getByRole("button", { name: "Show files" }).click();
   const beside = page.getByRole("region", { name: "Manifest and configuration files" });
   await expect(beside.getByText(new RegExp(`SHA-256 ${snapshot.sha256}`))).toBeVisible();
-  for (const file of ["/etc/etcd/etcd.conf", "etcd.service"]) {
+  for (const file of ["/etc/etcd/etcd.conf", "/usr/lib/systemd/system/etcd.service"]) {
     await expect(beside.getByText(file, { exact: true }), "one of each member").toHaveCount(cluster.hosts.length);
   }
   await beside.getByText("/etc/etcd/etcd.conf").first().click();

@@ -2,18 +2,22 @@
 //! data set aside. Invariant: only what lies there of the removed member is touched; an etcd that may be anybody else's, or
 //! in the cluster again, is for a person to decide about.
 
+use super::restore_in_place::settings;
 use crate::{
+    config::{ConfigFile, MemberConfig},
     context::Planner,
     discover,
-    effect::{ClusterTarget, Condition, Effect, HostPart, Place},
+    effect::{Action, ClusterTarget, Condition, Effect, HostPart, Place},
     error::PlanError,
-    membership::conf_of,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::{Part, hold, service},
+    steps::{
+        Part, hold,
+        retire::{Retirement, no_unit},
+        service,
+    },
 };
 use quorate_domain::{
-    etcd_conf::setting,
     host::HostSummary,
     host_task::{FinishRemovalParams, HostTask},
     names::split_url,
@@ -22,7 +26,7 @@ use quorate_domain::{
 };
 use quorate_remote::{Command, Host};
 use sha2::{Digest, Sha256};
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -30,10 +34,8 @@ const KIND: OperationKind = OperationKind::FinishRemoval;
 
 /// What lies on the host.
 struct Found {
-    /// Its etcd.conf; none when there is none at the usual place.
-    conf: Option<String>,
-    /// systemd knows etcd's unit.
-    unit: bool,
+    /// Its configuration; none if systemd does not know the unit.
+    config: Option<MemberConfig>,
     /// The data directory holds `member/`.
     data: bool,
     /// Its unit is active: etcd tells systemd so once it follows a leader, which one that was removed never does again.
@@ -89,9 +91,11 @@ fn compose(
 ) -> Result<Plan, PlanError> {
     let place = Place::of(host);
     let close = Part { actions: vec![Effect::CloseHostTask(close).into()], undo: Vec::new() };
-    let mut rest = service::lay_to_rest(&task.layout.unit, &task.data_dir, &task.token);
+    let wal_dir = found.as_ref().ok().and_then(|found| settings::wal_dir(found.config.as_ref()?));
+    let (unit, data_dir) = (&task.layout.unit, &task.data_dir);
+    let mut rest = Retirement { unit, data_dir, wal_dir: wal_dir.as_deref(), token: &task.token }.part();
     if let Ok(found) = found {
-        rest.actions.insert(0, unchanged(&task.layout.conf, found).into());
+        rest.actions = [unchanged(unit, found), rest.actions].concat();
         // It is disabled and without data: what held it would only be in the way of a new member.
         rest.actions.extend(found.held.then(|| hold::lift(&task.layout.unit)).into_iter().flatten());
     }
@@ -128,7 +132,7 @@ fn compose(
 /// The task with what is known of its etcd. How the one of a member is started whose host was registered late was never seen, so
 /// what listens at its peer port now is asked.
 async fn as_it_lies(planner: &Planner, host: &HostSummary, task: HostTask) -> Result<HostTask, String> {
-    if task.layout.steerable().is_ok() && task.layout.editable().is_ok() && !task.data_dir.is_empty() {
+    if task.layout.steerable().is_ok() && !task.data_dir.is_empty() {
         return Ok(task);
     }
     let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
@@ -140,26 +144,21 @@ async fn as_it_lies(planner: &Planner, host: &HostSummary, task: HostTask) -> Re
         )
     })?;
     found.layout.steerable()?;
-    found.layout.editable()?;
     Ok(HostTask { layout: found.layout, data_dir: found.data_dir, ..task })
 }
 
 /// Looks at the host. What cannot be seen is an error in words.
 async fn look(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<Found, String> {
     let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
-    let conf = conf_of(&connection, &task.layout.conf).await?.map(|conf| conf.text);
     let load = run(&connection, &["systemctl", "show", "--property=LoadState", &task.layout.unit]).await?;
     let data = run(&connection, &["test", "-e", &format!("{}/member", task.data_dir)]).await?;
     let active = run(&connection, &["systemctl", "is-active", "--quiet", "--", &task.layout.unit]).await?;
     let held = run(&connection, &["test", "-e", &hold::hold_path(&task.layout.unit)]).await?;
-    Ok(Found {
-        conf,
-        unit: !load.1.contains("LoadState=not-found"),
-        data: data.0 == 0,
-        serving: active.0 == 0,
-        held: held.0 == 0,
-        own_tokens: Vec::new(),
-    })
+    let config = match load.1.contains("LoadState=not-found") {
+        true => None,
+        false => Some(MemberConfig::read(&connection, &task.layout.unit).await?),
+    };
+    Ok(Found { config, data: data.0 == 0, serving: active.0 == 0, held: held.0 == 0, own_tokens: Vec::new() })
 }
 
 async fn run(host: &Host, argv: &[&str]) -> Result<(i32, String), String> {
@@ -226,64 +225,65 @@ fn free(host: &HostSummary) -> Check {
 
 /// Whether what lies there is the removed member's.
 fn whose(task: &HostTask, host: &HostSummary, found: &Result<Found, String>) -> Check {
-    let path = &task.layout.conf;
     let advice = "Check the host manually. Stop etcd if it is the removed member, then discard this task";
     let check = |verdict, answer: String| Check::new("whose_etcd", &host.name, verdict, answer, advice);
     let Ok(found) = found else { return check(Verdict::Fail, "cannot inspect the host".into()) };
-    // With others that are back it can have the old quorum: that is what a fence is for. Its etcd.conf says whose it is.
+    // With others that are back it can have the old quorum: that is what a fence is for. Its configuration says whose it is.
     if found.serving && !task.rescued {
         return check(
             Verdict::Fail,
             "etcd is serving requests, which a removed member cannot do; it may belong to another cluster".into(),
         );
     }
-    let Some(conf) = &found.conf else {
-        return if found.unit || found.data {
-            check(Verdict::Fail, "cannot identify this etcd: no configuration file found".into())
+    let Some(config) = &found.config else {
+        return if found.data {
+            check(
+                Verdict::Fail,
+                format!("cannot identify the data in {}: {} not found", task.data_dir, task.layout.unit),
+            )
         } else {
             check(Verdict::Pass, "no etcd installation remains".into())
         };
     };
-    let (name, data_dir) = (setting(conf, "name"), setting(conf, "data-dir"));
-    let urls = setting(conf, "initial-advertise-peer-urls").unwrap_or_default();
+    let (path, name, data_dir) = (&config.main_file().path, settings::name(config), settings::data_dir(config));
+    let urls = config.get("initial-advertise-peer-urls").unwrap_or_default();
     let own_url = urls.split(',').any(|url| url.trim().trim_end_matches('/') == task.peer_url.trim_end_matches('/'));
-    let token = setting(conf, "initial-cluster-token").unwrap_or_default();
+    let token = config.get("initial-cluster-token").unwrap_or("etcd-cluster");
     let known = || found.own_tokens.iter().any(|own| own == token);
     let same_cluster = task.cluster_token.is_empty() || token == task.cluster_token || known();
     if !same_cluster {
         let answer = format!("{path} has cluster token {token}, which does not belong to {}", task.cluster_name);
         return check(Verdict::Fail, answer);
     }
-    if name == Some(task.member.as_str()) && data_dir == Some(task.data_dir.as_str()) && own_url {
+    if name == task.member && Path::new(&data_dir) == Path::new(&task.data_dir) && own_url {
         return check(Verdict::Pass, format!("{}, {urls}, data in {}", task.member, task.data_dir));
     }
-    let shown = |value: Option<&str>| value.unwrap_or("not set").to_owned();
     check(
         Verdict::Fail,
         format!(
-            "{path} describes {}, {urls}, data in {}; the removed member was {}, {}, data in {}",
-            shown(name),
-            shown(data_dir),
-            task.member,
-            task.peer_url,
-            task.data_dir
+            "{path} describes {name}, {urls}, data in {data_dir}; the removed member was {}, {}, data in {}",
+            task.member, task.peer_url, task.data_dir
         ),
     )
 }
 
 /// Goes on only while the configuration says what it said at the review: a retry can be days later.
-fn unchanged(path: &str, found: &Found) -> Effect {
-    let condition = match &found.conf {
-        Some(conf) => Condition::Prints {
-            argv: ["sha256sum", path].map(str::to_owned).to_vec(),
-            text: format!("{}  {path}", hex::encode(Sha256::digest(conf.as_bytes()))),
-        },
-        None => Condition::absent(path),
+fn unchanged(unit: &str, found: &Found) -> Vec<Action> {
+    let guard = |subject: &str, condition: Condition| {
+        let otherwise = format!(
+            "{subject} has changed since the review. Choose Finish manually and check which cluster this etcd belongs to"
+        );
+        Action::from(Effect::Guard { condition, otherwise })
     };
-    let otherwise = format!(
-        "{path} has changed since the review. Choose Finish manually and check which cluster this etcd belongs to"
-    );
-    Effect::Guard { condition, otherwise }
+    let same = |file: &ConfigFile| {
+        let argv = vec!["sha256sum".to_owned(), file.path.clone()];
+        let text = format!("{}  {}", hex::encode(Sha256::digest(file.text.as_bytes())), file.path);
+        guard(&file.path, Condition::Prints { argv, text })
+    };
+    match &found.config {
+        Some(config) => config.files().iter().map(same).collect(),
+        None => vec![guard(unit, no_unit(unit))],
+    }
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! A member leaves: another leads, etcd removes it, its etcd is stopped and its data set aside, the others' configuration
 //! follows. In this order, because a removal that etcd refuses must not cost a running member.
 
+use super::restore_in_place::settings::wal_dir;
 use crate::{
     context::Planner,
     effect::{Action, ClusterUpdate, Effect, HostPart, MemberCall},
     error::PlanError,
     membership::{self, PlanningContext, Seat},
     plan::{Lane, Plan, Step},
-    steps::{Part, service},
+    steps::{Part, retire::Retirement, service},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -149,7 +150,8 @@ pub(super) fn removal(scene: &PlanningContext, leaving: &[&Seat], token: &str) -
 fn rest_lane(scene: &PlanningContext, seat: &Seat, token: &str) -> Option<Lane> {
     let record = seat.rests()?;
     let unit = &record.layout.unit;
-    let mut part = service::lay_to_rest(unit, &record.data_dir, token);
+    let wal_dir = seat.config.as_ref().ok().and_then(wal_dir);
+    let mut part = Retirement { unit, data_dir: &record.data_dir, wal_dir: wal_dir.as_deref(), token }.part();
     part.actions.push(Effect::CloseHostTask(host_part(scene, seat, token)?).into());
     Some(Lane { diagnose: vec![service::journal(unit)], ..Lane::at(seat.place()?, part) })
 }
@@ -183,7 +185,8 @@ fn host_check(seat: &Seat) -> Option<Check> {
         (Err(why), _) => (
             why.clone(),
             format!(
-                "{gone}. When its host is back online, run this command on it: systemctl disable --now etcd.service"
+                "{gone}. When its host is back online, run this command on it: systemctl disable --now {}",
+                seat.layout().unit
             ),
         ),
         (Ok(()), _) => return None,

@@ -1,12 +1,13 @@
 //! A cluster that lost its quorum begins again from what is left: a survivor's data and log, its database, or a snapshot. Invariant:
 //! refused while a majority can come back by itself; a host that is not reached, or has not mounted its disk, is gone on without only
-//! once a person says so, and is given up only with the step that lets clients in; no live data directory and no member's etcd.conf ever
+//! once a person says so, and is given up only with the step that lets clients in; no live data directory and no member's configuration ever
 //! holds `force-new-cluster`. Facts come from `look`, the order from `steps`; new members are then restored as any (`restore_in_place`).
 
 use super::restore_in_place::{
-    Whole, Work, confs,
+    Whole, Work,
     look::{Found, Site},
-    wal_dir,
+    settings::open_and_closed,
+    unusable_config,
 };
 use crate::{
     context::Planner,
@@ -27,7 +28,6 @@ use quorate_domain::{
     HostId,
     cluster::{ClusterMemberRecord, ClusterRecord},
     operation::OperationKind,
-    plan::{Check, Verdict},
     snapshots::{Presence, Remains, RescueParams, RescueWay, Snapshot, Survivor},
 };
 
@@ -181,17 +181,14 @@ fn compose(
     let (mut works, mut remains, mut left_out, mut unfenced) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (member, fate) in &fates {
         match fate {
-            Fate::GoesOn(site, found) => match confs(member, found.open_conf(), &initial, &params.token) {
+            Fate::GoesOn(site, found) => match open_and_closed(member, found.open_config(), &initial, &params.token) {
                 Ok((open, closed)) => {
                     let begin = begin(site, found, &initial, params);
                     remains.push(left.remains(Some(&site.host.id)));
                     checks.extend(checks::site_checks(site, found, params.bump, way, left, chosen));
                     works.push(Work { site, found, open, closed, begin });
                 }
-                Err(why) => {
-                    let advice = "Repair the member's etcd.conf first. The member page shows the drift";
-                    checks.push(Check::new("etcd_conf", &member.name, Verdict::Fail, why, advice));
-                }
+                Err(why) => checks.push(unusable_config(&member.name, why)),
             },
             Fate::LeftOut(site, _) => left_out.extend(leaves(left, member, site)),
             Fate::Unfenced(site, _) => unfenced.push(part(record, member, site, params)),
@@ -200,7 +197,7 @@ fn compose(
     }
     checks.push(checks::way_check(way, left, chosen, &works));
     checks.extend(chosen.snapshot.iter().flat_map(restoring::snapshot_checks));
-    let quota = smallest_quota(works.iter().map(|work| work.open.as_str()));
+    let quota = smallest_quota(works.iter().map(|work| &work.open));
     let inherited = match (&chosen.snapshot, left.remains(way_host(way))) {
         (Some(snapshot), _) => Inherited::of(snapshot, quota),
         (None, Some(data)) => Inherited { alarms: Some(data.alarms.clone()), bytes: data.db_bytes.0, quota },
@@ -262,7 +259,7 @@ fn compose(
 fn begin<'a>(site: &'a Site, found: &'a Found, initial_cluster: &'a str, params: &'a RescueParams) -> Begin<'a> {
     Begin {
         data_dir: &site.member.data_dir,
-        wal_dir: wal_dir(&found.conf),
+        wal_dir: found.wal_dir.as_deref(),
         owner: &found.owner,
         etcdutl: &found.etcdutl,
         name: &site.member.name,
@@ -274,15 +271,15 @@ fn begin<'a>(site: &'a Site, found: &'a Found, initial_cluster: &'a str, params:
 }
 
 fn source<'a>(way: &RescueWay, chosen: &Chosen, works: &[Work<'a>], seconds: u32) -> Source<'a> {
-    let begin = |host: &HostId| works.iter().find(|work| work.site.host.id == *host).map(|work| work.begin.clone());
     match (way, &chosen.snapshot) {
         (_, Some(snapshot)) => {
             let (snapshot, sealed): (SnapshotRef, bool) = restoring::named(snapshot);
             Source::Vault { snapshot, sealed }
         }
-        (RescueWay::Survivor { host }, None) => match begin(host) {
-            Some(begin) => {
-                let throwaway = Throwaway { begin, release: chosen.release.clone(), seconds };
+        (RescueWay::Survivor { host }, None) => match works.iter().find(|work| work.site.host.id == *host) {
+            Some(work) => {
+                let (begin, installed) = (work.begin.clone(), work.found.config.binary.as_str());
+                let throwaway = Throwaway { begin, installed, release: chosen.release.clone(), seconds };
                 Source::Log { host: host.clone(), throwaway }
             }
             // A failed check says so.
@@ -306,7 +303,7 @@ fn leaves<'a>(left: &'a Left, member: &'a ClusterMemberRecord, site: &'a Site) -
             matches!(survivor.presence, Presence::Runs | Presence::Fails) && survivor.unmounted.is_empty(),
         ),
         data: survivor.remains.is_some(),
-        wal_dir: site.found.as_ref().ok().and_then(|found| wal_dir(&found.conf)),
+        wal_dir: site.found.as_ref().ok().and_then(|found| found.wal_dir.as_deref()),
         bytes: survivor.remains.as_ref().map_or(0, |remains| remains.bytes.0),
     })
 }
@@ -320,7 +317,7 @@ fn part(record: &ClusterRecord, member: &ClusterMemberRecord, site: &Site, param
         peer_url: member.peer_url.clone(),
         data_dir: member.data_dir.clone(),
         layout: member.layout.clone(),
-        // What its etcd.conf says there, not what the rescued cluster has from now on.
+        // What its configuration says there, not what the rescued cluster has from now on.
         cluster_token: record.token.clone(),
         token: params.token.clone(),
     }

@@ -13,9 +13,7 @@ use crate::{
     steps::restore::{Begin, STOP_SECONDS},
 };
 use quorate_domain::{
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    etcd_conf::{Setting, is_found_by_discovery, setting, with_settings},
-    names::split_url,
+    cluster::ClusterRecord,
     operation::OperationKind,
     plan::{Check, Verdict},
     quorum::Tolerance,
@@ -24,6 +22,7 @@ use quorate_domain::{
 };
 
 pub(super) mod look;
+pub(super) mod settings;
 mod steps;
 
 pub(super) use steps::{Whole, Work, content_guard, ports};
@@ -65,15 +64,12 @@ fn compose(
     let mut works = Vec::new();
     for site in sites {
         let Ok(found) = &site.found else { continue };
-        match confs(&site.member, found.open_conf(), &initial_cluster, &params.token) {
+        match settings::open_and_closed(&site.member, found.open_config(), &initial_cluster, &params.token) {
             Ok((open, closed)) => {
                 let begin = begin(site, found, &initial_cluster, params);
                 works.push(Work { site, found, open, closed, begin });
             }
-            Err(why) => {
-                let advice = "Repair the member's etcd.conf first. The member page shows the drift";
-                checks.push(Check::new("etcd_conf", &site.member.name, Verdict::Fail, why, advice));
-            }
+            Err(why) => checks.push(unusable_config(&site.member.name, why)),
         }
     }
     let (named, sealed) = restoring::named(snapshot);
@@ -81,7 +77,7 @@ fn compose(
         let down = seen.roster.members.iter().filter(|m| !m.healthy);
         down.map(|m| m.name.clone()).collect()
     });
-    let inherited = Inherited::of(snapshot, smallest_quota(works.iter().map(|work| work.open.as_str())));
+    let inherited = Inherited::of(snapshot, smallest_quota(works.iter().map(|work| &work.open)));
     checks.extend(inherited.checks());
     let whole = Whole {
         inherited,
@@ -123,7 +119,7 @@ fn begin<'a>(
 ) -> Begin<'a> {
     Begin {
         data_dir: &site.member.data_dir,
-        wal_dir: wal_dir(&found.conf),
+        wal_dir: found.wal_dir.as_deref(),
         owner: &found.owner,
         etcdutl: &found.etcdutl,
         name: &site.member.name,
@@ -134,73 +130,9 @@ fn begin<'a>(
     }
 }
 
-/// Its directory for the log, where etcd.conf names one of its own. What lies in the usual place goes with the data.
-pub(super) fn wal_dir(conf: &str) -> Option<&str> {
-    let data_dir = setting(conf, "data-dir").unwrap_or_default().trim_end_matches('/');
-    let usual = |dir: &str| dir.trim_end_matches('/').strip_prefix(data_dir) == Some("/member/wal");
-    setting(conf, "wal-dir").filter(|dir| !dir.is_empty() && !usual(dir))
-}
-
-/// etcd.conf of a member once it is open to clients, and until then.
-///
-/// # Errors
-/// Why the file is not understood, in words.
-pub(super) fn confs(
-    member: &ClusterMemberRecord,
-    conf: &str,
-    initial_cluster: &str,
-    token: &str,
-) -> Result<(String, String), String> {
-    if is_found_by_discovery(conf) {
-        return Err("etcd.conf uses a discovery service, which cannot be combined with initial-cluster".into());
-    }
-    if setting(conf, "force-new-cluster").is_some_and(|value| value != "false") {
-        return Err("etcd.conf sets force-new-cluster, which creates a single-member cluster at every start; remove \
-             this setting"
-            .into());
-    }
-    if let Some(dir) = wal_dir(conf).filter(|dir| !dir.starts_with('/')) {
-        return Err(format!("wal-dir is {dir}, which is not an absolute path, so the WAL location is unknown"));
-    }
-    for (key, wanted) in [("name", &member.name), ("data-dir", &member.data_dir)] {
-        match setting(conf, key) {
-            Some(found) if found.trim_end_matches('/') == wanted.trim_end_matches('/') => {}
-            found => return Err(format!("{key} is {}, expected {wanted}", found.unwrap_or("not set"))),
-        }
-    }
-    let text = |value: &str| Setting::Text(value.to_owned());
-    let [members, state] = membership::as_existing(initial_cluster);
-    let open = with_settings(conf, &[members, state, ("initial-cluster-token", text(token))])?;
-    let listeners = ["listen-client-urls", "listen-client-http-urls"].into_iter().filter_map(|key| {
-        // etcd listens for clients even if it is told nothing of it.
-        let usual = (key == "listen-client-urls").then_some(member.client_url.as_str());
-        Some((key, text(&on_loopback(setting(conf, key).or(usual)?))))
-    });
-    let listeners: Vec<(&str, Setting)> = listeners.collect();
-    let closed = with_settings(&open, &listeners)?;
-    let (_, port) = split_url(&member.client_url)?;
-    let heard = setting(&closed, "listen-client-urls").unwrap_or_default();
-    if !heard.split(',').any(|url| split_url(url).is_ok_and(|(_, found)| found == port)) {
-        return Err(format!("the member does not listen on the expected client port {port}"));
-    }
-    Ok((open, closed))
-}
-
-/// The same listeners on this host alone: each port once; a Unix socket is of this host already.
-fn on_loopback(urls: &str) -> String {
-    let mut local: Vec<String> = Vec::new();
-    for url in urls.split(',').map(str::trim) {
-        let there = match (url.split_once("://"), split_url(url)) {
-            (Some((scheme @ ("http" | "https"), _)), Ok((_, port))) => {
-                format!("{scheme}://{}:{port}", crate::observe::LOOPBACK)
-            }
-            _ => url.to_owned(),
-        };
-        if !local.contains(&there) {
-            local.push(there);
-        }
-    }
-    local.join(",")
+pub(super) fn unusable_config(member: &str, why: String) -> Check {
+    let advice = "Repair the member's configuration first. The member page shows the drift";
+    Check::new("etcd_conf", member, Verdict::Fail, why, advice)
 }
 
 pub(super) fn unknown(name: &str) -> Check {
@@ -260,7 +192,7 @@ fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
             let advice = "Install etcdutl from the same release next to etcd";
             checks.push(match utl {
                 Some(utl) if utl == etcd => {
-                    check("etcdutl", Verdict::Pass, format!("etcdutl {utl} at {}", found.etcdutl), "")
+                    check("etcdutl", Verdict::Pass, format!("{}, version {utl}", found.etcdutl), "")
                 }
                 Some(utl) => check(
                     "etcdutl",

@@ -3,21 +3,21 @@
 
 use super::restore_in_place::{
     look::{self, Found, Live, Site},
-    members_check, ports, unknown, wal_dir,
+    members_check, ports, unknown,
 };
 use crate::{
+    config::MemberConfig,
     context::Planner,
     effect::{Action, ClusterTarget, ClusterUpdate, Effect, Place, SnapshotWork},
     error::PlanError,
     membership,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::{Part, current_and_legacy, files, hold, restore, restore::Begin, restored_note, service},
+    steps::{Part, current_and_legacy, hold, restore, restore::Begin, restored_note, service},
 };
 use futures::future::join_all;
 use quorate_domain::{
     cluster::ClusterRecord,
-    etcd_conf::setting,
     operation::OperationKind,
     plan::{Check, Verdict},
     snapshots::ReturnParams,
@@ -26,11 +26,13 @@ use quorate_domain::{
 
 const KIND: OperationKind = OperationKind::ReturnFromRestore;
 
+const URLS: [&str; 2] = ["initial-advertise-peer-urls", "advertise-client-urls"];
+
 /// What the restore kept on a host beside the data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Kept {
-    /// The etcd.conf that was there before.
-    conf: Option<String>,
+    /// The configuration before the restore.
+    config: Option<MemberConfig>,
     /// The revision that the restore began at.
     revision: Option<u64>,
 }
@@ -53,23 +55,21 @@ pub(super) async fn plan(planner: &Planner, mut params: ReturnParams) -> Result<
 
 async fn kept(planner: &Planner, site: &Site, restored: &str) -> Kept {
     let Ok(host) = planner.connect(&site.host.id, &site.host.name).await else { return Kept::default() };
+    let Ok(found) = &site.found else { return Kept::default() };
+    let config = found.config.as_kept(&host, restored).await.ok().flatten();
     let read = async |path: String| {
-        let found = membership::conf_of(&host, &path).await;
-        found.ok().flatten().map(|conf| conf.text)
+        let note = host.read_file(&path, 64, true).await.ok()??;
+        String::from_utf8_lossy(&note.bytes).trim().parse::<u64>().ok()
     };
-    let named = &site.member.layout.conf;
-    let real = site.found.as_ref().map_or(named, |found| &found.conf_path);
-    let conf = membership::kept_conf(&host, (real, named), restored).await.ok().flatten();
-    let notes = join_all(current_and_legacy(&restored_note(restored)).map(&read)).await;
-    let revision = notes.into_iter().flatten().next();
-    Kept { conf, revision: revision.and_then(|text| text.trim().parse().ok()) }
+    let revision = join_all(current_and_legacy(&restored_note(restored)).map(&read)).await.into_iter().flatten().next();
+    Kept { config, revision }
 }
 
 /// One member with all that its lanes need.
 struct Work<'a> {
     site: &'a Site,
     found: &'a Found,
-    conf: &'a str,
+    config: &'a MemberConfig,
     begin: Begin<'a>,
 }
 
@@ -111,10 +111,10 @@ fn compose(
 }
 
 fn work<'a>(site: &'a Site, kept: &'a Kept, params: &'a ReturnParams) -> Option<Work<'a>> {
-    let (found, conf) = (site.found.as_ref().ok()?, kept.conf.as_deref()?);
+    let (found, config) = (site.found.as_ref().ok()?, kept.config.as_ref()?);
     let begin = Begin {
         data_dir: &site.member.data_dir,
-        wal_dir: wal_dir(&found.conf),
+        wal_dir: found.wal_dir.as_deref(),
         owner: &found.owner,
         etcdutl: &found.etcdutl,
         name: &site.member.name,
@@ -123,24 +123,29 @@ fn work<'a>(site: &'a Site, kept: &'a Kept, params: &'a ReturnParams) -> Option<
         token: &params.token,
         bump: None,
     };
-    Some(Work { site, found, conf, begin })
+    Some(Work { site, found, config, begin })
 }
 
 fn site_check(site: &Site, kept: &Kept) -> Check {
     let name = &site.host.name;
     let advice = "The revert must include all members. Fix this problem first";
-    match (&site.found, &kept.conf) {
+    match (&site.found, &kept.config) {
         (Err(why), _) => Check::new("contact", name, Verdict::Fail, why, advice),
         (Ok(found), _) if !found.kept => Check::new("kept", name, Verdict::Fail, "pre-restore data not found", advice),
-        (Ok(_), None) => Check::new("kept", name, Verdict::Fail, "pre-restore etcd.conf not found", advice),
-        (Ok(_), Some(_)) => Check::new("kept", name, Verdict::Pass, "pre-restore data and etcd.conf found", ""),
+        (Ok(_), None) => Check::new("kept", name, Verdict::Fail, "pre-restore configuration not found", advice),
+        // The old data and listeners would not match the URLs in the inventory, for example after TLS was enabled.
+        (Ok(found), Some(kept)) if URLS.iter().any(|key| kept.get(key) != found.config.get(key)) => {
+            let advice = "Restore the snapshot that was taken before the restore instead";
+            Check::new("kept", name, Verdict::Fail, "the member's URLs have changed since the restore", advice)
+        }
+        (Ok(_), Some(_)) => Check::new("kept", name, Verdict::Pass, "pre-restore data and configuration found", ""),
     }
 }
 
 /// What a rescue set aside is of a cluster that had lost its quorum: it would not serve again. Fewer members say nothing: a file that
 /// somebody else wrote may name only those who were there when its own one joined.
 fn another_size(record: &ClusterRecord, kept: &Kept) -> Option<Check> {
-    let members = setting(kept.conf.as_deref()?, "initial-cluster")?.split(',').count();
+    let members = kept.config.as_ref()?.get("initial-cluster")?.split(',').count();
     (members > record.members.len()).then(|| {
         let answer = format!(
             "the saved data is from a cluster of {members} members, but this cluster has {}",
@@ -205,16 +210,15 @@ fn steps(record: &ClusterRecord, params: &ReturnParams, live: &Live, works: &[Wo
     steps.push(each("bring_back", "Move the pre-restore data back into place", &|work| {
         work.begin.bring_back(&params.restored)
     }));
-    steps.push(each("configure", "Write the pre-restore etcd.conf", &|work| {
-        let found = work.found;
-        files::put(&found.conf_path, &found.conf_ownership, work.conf, Some(&found.conf), &params.token)
+    steps.push(each("configure", "Write the pre-restore configuration", &|work| {
+        work.config.write(&work.found.config, &params.token)
     }));
     steps.push(each("start", "Unblock etcd and start all members", &|work| Part {
         actions: [hold::lift(work.unit()), hold::start(work.unit())].concat(),
         undo: [hold::hold(work.unit()), work.stop()].concat(),
     }));
     steps.push(membership::verify_step(&target, &[], &[], &params.token));
-    let before = works.first().and_then(|work| setting(work.conf, "initial-cluster-token")).unwrap_or_default();
+    let before = works.first().and_then(|work| work.config.get("initial-cluster-token")).unwrap_or_default();
     let token = |token: &str| vec![ClusterUpdate::token(token)];
     let part = Part { actions: token(before), undo: token(&record.token) };
     steps.push(console("note", "Record the pre-restore cluster token", part));
@@ -251,7 +255,8 @@ pub(crate) mod tests {
             Site { member, host: host(n), found: Ok(Found { kept: true, ..found(n) }) }
         };
         let mut sites: Vec<Site> = (1..=3).map(site).collect();
-        let mut kept = vec![Kept { conf: Some(CONF.into()), revision: Some(1000) }; 3];
+        let mut kept =
+            vec![Kept { config: Some(MemberConfig::of_yaml(&CONF.replace("info", "warn"))), revision: Some(1000) }; 3];
         change(&mut sites, &mut kept);
         let answering = vec!["lab1".into()];
         let live = Live { answering, revision: Some(Wide(1500)), confirmed: scene.seen };
@@ -281,10 +286,13 @@ pub(crate) mod tests {
     fn without_what_was_kept_there_is_no_way_back() {
         let fails = |change: fn(&mut Vec<Site>, &mut Vec<Kept>)| !plan_with(change).startable();
         assert!(fails(|sites, _| sites[2].found.as_mut().expect("found").kept = false));
-        assert!(fails(|_, kept| kept[1].conf = None));
+        assert!(fails(|_, kept| kept[1].config = None));
         assert!(fails(|sites, _| sites[0].found = Err("no route".into())));
-        let named = |members: &str| Some(format!("{CONF}initial-cluster: '{members}'\n"));
-        let of = |members: &str| plan_with(|_, kept| kept[0].conf = named(members)).startable();
+        assert!(fails(
+            |_, kept| kept[1].config = Some(MemberConfig::of_yaml("advertise-client-urls: http://old:2379\n"))
+        ));
+        let named = |members: &str| Some(MemberConfig::of_yaml(&format!("{CONF}initial-cluster: '{members}'\n")));
+        let of = |members: &str| plan_with(|_, kept| kept[0].config = named(members)).startable();
         assert!(!of("a=x,b=x,c=x,d=x"), "a rescue went on without one of them");
         assert!(of("a=x"), "the first member of a cluster that grew");
     }

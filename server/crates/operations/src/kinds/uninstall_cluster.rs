@@ -1,15 +1,18 @@
 //! Takes a whole cluster off its hosts: stops and disables every etcd, sets the data aside, and forgets the cluster. A declared
-//! outage: the name is typed, nothing is deleted, and undo brings all of it back. It asks nothing that takes a quorum, because a
+//! outage: the name is typed, no data is deleted, and undo brings it back until TLS keys are deleted. It asks nothing that takes a quorum, because a
 //! cluster without one must be removable too; an etcd that says by itself that it is another cluster's by now is left alone.
 
+use super::restore_in_place::settings::wal_dir;
 use crate::{
+    certificates::MANAGED_KEY,
+    config::MemberConfig,
     context::Planner,
-    effect::{ClusterTarget, Effect, MemberTarget, NewCluster, Place},
+    effect::{ClusterTarget, Effect, MemberTarget, NewCluster, Place, Run},
     error::PlanError,
     membership,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::{Part, service},
+    steps::{Part, retire::Retirement, service},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -35,6 +38,8 @@ struct Site {
     member: ClusterMemberRecord,
     host: HostSummary,
     reached: Result<(), String>,
+    /// None if it cannot be read, which does not prevent an uninstall.
+    config: Option<MemberConfig>,
     /// Who is in the cluster of the etcd there, as that says by itself; none when it does not answer.
     list: Option<MemberList>,
 }
@@ -51,10 +56,13 @@ pub(super) async fn plan(planner: &Planner, mut params: UninstallParams) -> Resu
     }
     let target = ClusterTarget::from(&record);
     let sites = join_all(sites.into_iter().map(async |(member, host)| {
-        let reached = planner.connect(&host.id, &host.name).await.map(drop).map_err(|e| e.to_string());
-        let reached = reached.and_then(|()| member.can_rest());
+        let connection = planner.connect(&host.id, &host.name).await.map_err(|e| e.to_string());
+        let (reached, config) = match connection.and_then(|connection| member.can_rest().map(|()| connection)) {
+            Ok(connection) => (Ok(()), MemberConfig::read(&connection, &member.layout.unit).await.ok()),
+            Err(why) => (Err(why), None),
+        };
         let list = timeout(ANSWER, listed(planner, &target, &member)).await.ok().flatten();
-        Site { member, host, reached, list }
+        Site { member, host, reached, config, list }
     }));
     compose(&record, &params, &sites.await, &elsewhere)
 }
@@ -68,12 +76,20 @@ fn compose(
 ) -> Result<Plan, PlanError> {
     let cluster = Place::Cluster { name: record.name.clone() };
     let own = sites.iter().filter(|site| site.reached.is_ok() && taken_by(record, site, sites).is_none());
-    let lanes = own.map(|site| rest_lane(site, &params.token)).collect();
+    let lanes = own.clone().map(|site| rest_lane(site, &params.token)).collect();
+    let keys: Vec<Lane> = own.filter(|_| !record.adopted).filter_map(key_lane).collect();
+    let (notes, point_of_no_return) = match keys.is_empty() {
+        true => (Vec::new(), None),
+        false => (vec![format!("The members' private TLS keys ({MANAGED_KEY}) are deleted.")], Some(1)),
+    };
     let seen = sites.iter().map(|site| contact(record, site, sites));
     let note = Part {
         actions: vec![Effect::ForgetCluster { name: record.name.clone() }.into()],
         undo: vec![Effect::RegisterCluster(again(record)).into()],
     };
+    let mut steps = vec![Step::of("lay_to_rest", "Stop and disable etcd on all hosts, and move the data aside", lanes)];
+    steps.extend((!keys.is_empty()).then(|| Step::of("delete_keys", "Delete the members' private TLS keys", keys)));
+    steps.push(Step::of("forget", "Remove the cluster from the console", vec![Lane::at(cluster, note)]));
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
@@ -82,10 +98,7 @@ fn compose(
         cluster: Some(record.id.clone()),
         cluster_name: record.name.clone(),
         hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
-        steps: vec![
-            Step::of("lay_to_rest", "Stop and disable etcd on all hosts, and move the data aside", lanes),
-            Step::of("forget", "Remove the cluster from the console", vec![Lane::at(cluster, note)]),
-        ],
+        steps,
         checks: seen.chain(elsewhere.iter().map(unknown)).collect(),
         warnings: vec![
             format!("{}: {} becomes unavailable to all clients.", all_stop(record.members.len()), record.name),
@@ -93,8 +106,8 @@ fn compose(
                  etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd."
                 .into(),
         ],
-        notes: Vec::new(),
-        point_of_no_return: None,
+        notes,
+        point_of_no_return,
         expected_seconds: 5,
         class: KIND.traits().class,
         confirm: Some(record.name.clone()),
@@ -139,11 +152,17 @@ fn taken_by(record: &ClusterRecord, site: &Site, sites: &[Site]) -> Option<Strin
 
 /// Stops it for good; undo puts the data back and starts it.
 fn rest_lane(site: &Site, token: &str) -> Lane {
-    let data_dir = &site.member.data_dir;
-    let unit = &site.member.layout.unit;
-    let mut part = service::lay_to_rest(unit, data_dir, token);
-    part.undo = service::bring_member_back(unit, data_dir, token);
+    let (unit, wal_dir) = (&site.member.layout.unit, site.config.as_ref().and_then(wal_dir));
+    let retirement = Retirement { unit, data_dir: &site.member.data_dir, wal_dir: wal_dir.as_deref(), token };
+    let part = Part { undo: retirement.undo(), ..retirement.part() };
     Lane { diagnose: vec![service::journal(unit)], ..Lane::at(Place::of(&site.host), part) }
+}
+
+/// Deletes the private key that the console wrote, if the member uses it.
+fn key_lane(site: &Site) -> Option<Lane> {
+    let config = site.config.as_ref()?;
+    let used = ["key-file", "peer-key-file"].iter().any(|name| config.get(name) == Some(MANAGED_KEY));
+    used.then(|| Lane::at(Place::of(&site.host), Part::run(Run::new(["rm", "-f", MANAGED_KEY]))))
 }
 
 fn unknown(member: &String) -> Check {
@@ -157,8 +176,10 @@ fn contact(record: &ClusterRecord, site: &Site, sites: &[Site]) -> Check {
         let advice = "This etcd keeps running. Stop it manually if it is no longer needed";
         return Check::new("contact", &site.host.name, Verdict::Warn, answer, advice);
     }
-    let advice = "This member is not stopped. When the host is back online, run this command on it: systemctl disable --now \
-     etcd.service";
+    let advice = match site.member.layout.unit.as_str() {
+        "" => "This member is not stopped. Stop its etcd manually".to_owned(),
+        unit => format!("This member is not stopped. Run this command on its host: systemctl disable --now {unit}"),
+    };
     let (verdict, answer) = match &site.reached {
         Ok(()) => (Verdict::Pass, "reachable"),
         Err(why) => (Verdict::Warn, why.as_str()),
@@ -199,7 +220,13 @@ pub(crate) mod tests {
         let sites: Vec<Site> = (1..=3u8)
             .zip(&record.members)
             .zip(lists)
-            .map(|((n, member), list)| Site { member: member.clone(), host: host(n), reached: away(n), list })
+            .map(|((n, member), list)| Site {
+                member: member.clone(),
+                host: host(n),
+                reached: away(n),
+                config: None,
+                list,
+            })
             .collect();
         let params = UninstallParams { cluster: record.id.clone(), token: "20261125-ab12cd34".into() };
         compose(&record, &params, &sites, &[]).expect("a plan")
@@ -215,6 +242,20 @@ pub(crate) mod tests {
         let undo = serde_json::to_string(&plan.steps[0].lanes[0].undo).expect("json");
         assert!(undo.contains("enable") && undo.contains("/var/lib/etcd/member"), "{undo}");
         assert_eq!(plan.steps[1].lanes[0].undo.len(), 1);
+    }
+
+    #[test]
+    fn only_keys_of_a_cluster_that_the_console_installed_are_deleted() {
+        let deletes = |adopted: bool, key: &str| {
+            let record = ClusterRecord { adopted, ..sample::scene(1, &[]).record };
+            let config = Some(MemberConfig::of_yaml(&format!("client-transport-security:\n  key-file: {key}\n")));
+            let site = Site { member: record.members[0].clone(), host: host(1), reached: Ok(()), config, list: None };
+            let params = UninstallParams { cluster: record.id.clone(), token: "t".into() };
+            let plan = compose(&record, &params, &[site], &[]).expect("a plan");
+            (plan.steps[1].key == "delete_keys", plan.point_of_no_return)
+        };
+        assert_eq!(deletes(false, MANAGED_KEY), (true, Some(1)));
+        assert_eq!((deletes(true, MANAGED_KEY), deletes(false, "/etc/ssl/own.key")), ((false, None), (false, None)));
     }
 
     #[test]

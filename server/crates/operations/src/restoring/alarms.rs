@@ -1,13 +1,13 @@
 //! Alarms that restored data inherits: the plan's checks, and the step that clears them and tests a write.
 
 use crate::{
+    config::MemberConfig,
     effect::{ClusterTarget, Effect},
     plan::{Lane, Step},
     steps::Part,
 };
 use quorate_domain::{
     cluster::{CORRUPT, NOSPACE},
-    etcd_conf::setting,
     plan::{Check, Verdict},
     snapshots::Snapshot,
     wide::Wide,
@@ -27,14 +27,15 @@ pub(crate) struct Inherited {
     pub quota: u64,
 }
 
-/// The smallest quota in these configuration files.
-pub(crate) fn smallest_quota<'a>(confs: impl Iterator<Item = &'a str>) -> u64 {
-    let quota = |conf| match setting(conf, "quota-backend-bytes").and_then(|text| text.parse::<i64>().ok()) {
-        None | Some(0) => DEFAULT_QUOTA,
-        // A negative value disables the quota.
-        Some(bytes) => u64::try_from(bytes).unwrap_or(u64::MAX),
-    };
-    confs.map(quota).min().unwrap_or(DEFAULT_QUOTA)
+/// The smallest quota in these configurations.
+pub(crate) fn smallest_quota<'a>(configs: impl Iterator<Item = &'a MemberConfig>) -> u64 {
+    let quota =
+        |config: &MemberConfig| match config.get("quota-backend-bytes").and_then(|text| text.parse::<i64>().ok()) {
+            None | Some(0) => DEFAULT_QUOTA,
+            // A negative value disables the quota.
+            Some(bytes) => u64::try_from(bytes).unwrap_or(u64::MAX),
+        };
+    configs.map(quota).min().unwrap_or(DEFAULT_QUOTA)
 }
 
 impl Inherited {
@@ -93,9 +94,9 @@ mod tests {
 
     #[test]
     fn the_smallest_quota_follows_the_rules_of_etcd() {
-        let of = |confs: &[&str]| smallest_quota(confs.iter().copied());
-        assert_eq!(of(&["name: a\n", "quota-backend-bytes: 0\n"]), 2 << 30);
-        assert_eq!(of(&["quota-backend-bytes: -1\n", "quota-backend-bytes: 8589934592\n"]), 8 << 30);
+        let of = |texts: [&str; 2]| smallest_quota(texts.map(MemberConfig::of_yaml).iter());
+        assert_eq!(of(["name: a\n", "quota-backend-bytes: 0\n"]), 2 << 30);
+        assert_eq!(of(["quota-backend-bytes: -1\n", "quota-backend-bytes: 8589934592\n"]), 8 << 30);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use super::login_of;
 use crate::{
     effect::{ClusterTarget, Condition, Effect, SnapshotWork},
+    observe::LOOPBACK,
     plan::{Lane, Login, Plan, Step},
     shell::{line, word},
 };
@@ -19,7 +20,7 @@ access() {
     [ -z "${!v:-}" ] || printf '%s=%s\n' "$v" "${!v}"
   done
 }
-ctl() { access | on "$1" "$2" "$3 sh -c 'while IFS= read -r v; do export \"\$v\"; done; exec etcdctl \"\$@\"' etcdctl $4"; }
+ctl() { access | on "$1" "$2" "$3 sh -c 'while IFS= read -r v; do export \"\$v\"; done; PATH=\$PATH:/usr/local/bin; exec etcdctl \"\$@\"' etcdctl $4"; }
 # Succeeds if a member reports no leader or does not respond (as when it starts without its peers).
 # If the port responds but etcdctl fails, the member may be healthy, so the script exits.
 leaderless() {
@@ -39,7 +40,11 @@ leaderless() {
 
 /// etcdctl on the host of `login`.
 pub fn ctl(login: &Login, words: &[&str]) -> String {
-    let words: Vec<String> = words.iter().map(|w| (*w).to_owned()).collect();
+    let mut words: Vec<String> = words.iter().map(|w| (*w).to_owned()).collect();
+    // A member that is closed to clients listens on loopback, which its certificate may not name.
+    if words.iter().any(|word| word.starts_with(&format!("https://{LOOPBACK}:"))) {
+        words.insert(0, "--insecure-skip-tls-verify".into());
+    }
     format!("ctl {} {}", door(login), word(&line(&words)))
 }
 

@@ -4,8 +4,10 @@
 //! directory that only root and its user enter. It is a transient unit: nothing starts it again.
 
 use super::{Part, binaries::Release, restore::Begin};
-use crate::effect::{Action, Condition, Effect, Run};
-use quorate_domain::etcd_conf::{Setting, with_settings};
+use crate::{
+    config::MemberConfig,
+    effect::{Action, Condition, Effect, Run},
+};
 
 /// The name of its socket, which etcd makes of `unix://name:port` in the directory it runs in.
 const SOCKET: &str = "unix://throwaway:1";
@@ -45,11 +47,12 @@ sync -- "$2.part"
 mv -T -- "$2.part" "$2"
 "#;
 
-/// $1 unit, $2 its directory, $3 the cold copy, $4 user, $5 group, $6 seconds, $7 the socket. A cluster that wants a login gives no
+/// $1 unit, $2 its directory, $3 the cold copy, $4 user, $5 group, $6 seconds, $7 the socket, $8 the installed etcd.
+/// A cluster that wants a login gives no
 /// snapshot without one, and the console's may be gone: then the database is taken as etcd left it, which is the same. Disks for data are
 /// often mounted noexec: what was brought there does not run then, and the etcd that is installed opens the copy.
 const TAKE: &str = r#"set -eu
-unit=$1 room=$2 from=$3 user=$4 group=$5 limit=$6 socket=$7
+unit=$1 room=$2 from=$3 user=$4 group=$5 limit=$6 socket=$7 etcd=$8
 umask 077
 end() { systemctl stop "$unit.service" 2>/dev/null || :; systemctl reset-failed "$unit.service" 2>/dev/null || :; }
 end
@@ -62,12 +65,12 @@ if [ -e etcd.tar.gz ]; then
   chmod -R go+rX bin
   if command -v chcon >/dev/null 2>&1; then chcon -R -t bin_t bin 2>/dev/null || :; fi
   if bin/etcd --version >/dev/null 2>&1; then
-    PATH=$room/bin:$PATH
+    etcd=$room/bin/etcd
   else
     echo 'cannot execute the uploaded etcd on this disk; using the installed etcd'
   fi
 fi
-etcd=$(command -v etcd) etcdctl=$(command -v etcdctl)
+etcdctl=$(PATH=${etcd%/*}:$PATH; command -v etcdctl) || etcdctl=false
 "$etcd" --version | head -n 1
 mkdir -- data
 cp --reflink=auto --archive -- "$from/member" data/member
@@ -79,7 +82,7 @@ systemd-run --unit="$unit" --service-type=notify --collect --quiet \
   --property=TimeoutStartSec="$limit" --property=RuntimeMaxSec="$limit" \
   -- "$etcd" --config-file "$room/etcd.conf" || { journalctl --unit "$unit" --lines 25 --no-pager --output cat; exit 1; }
 if ! ETCDCTL_API=3 timeout "$limit" "$etcdctl" --endpoints "$socket" snapshot save saved.db.part; then
-  echo 'a snapshot requires authentication; copying the database file instead'
+  echo 'etcdctl is missing or a snapshot requires authentication; copying the database file instead'
   end
   rm -f -- saved.db.part
   cp --reflink=auto -- data/member/snap/db saved.db.part
@@ -137,7 +140,9 @@ pub fn bring(path: &str, to: &str, seconds: u32) -> Action {
 pub struct Throwaway<'a> {
     /// Whose data.
     pub begin: Begin<'a>,
-    /// Which etcd; the one that is installed there if none.
+    /// Path of the installed etcd.
+    pub installed: &'a str,
+    /// Which etcd; the installed one if none.
     pub release: Option<Release>,
     /// How long all of it may take.
     pub seconds: u32,
@@ -163,7 +168,7 @@ impl Throwaway<'_> {
     /// # Errors
     /// In words; a fault of this code.
     fn conf(&self) -> Result<String, String> {
-        let text = |value: &str| Setting::Text(value.to_owned());
+        let text = |value: &str| Some(value.to_owned());
         let peer = "http://127.0.0.1:2380";
         let settings = [
             ("name", text(self.begin.name)),
@@ -175,8 +180,9 @@ impl Throwaway<'_> {
             ("initial-cluster", text(&format!("{}={peer}", self.begin.name))),
             ("log-level", text("warn")),
         ];
-        let conf = with_settings("# Temporary etcd that opens a copy of this member's data.\n", &settings)?;
-        Ok(format!("{conf}force-new-cluster: true\nquota-backend-bytes: -1\n"))
+        let conf =
+            MemberConfig::of_yaml("# Temporary etcd that opens a copy of this member's data.\n").with(&settings)?;
+        Ok(format!("{}force-new-cluster: true\nquota-backend-bytes: -1\n", conf.main_file().text))
     }
 
     /// Opens the cold copy and saves a snapshot.
@@ -206,7 +212,8 @@ impl Throwaway<'_> {
         actions.push(Effect::PutFile { path, owner, group: group_of, mode: 0o600, content: conf, before: None }.into());
         let copy = copy_path(self.begin.data_dir, self.begin.token);
         let limit = self.seconds.to_string();
-        let run = ["/bin/sh", "-c", TAKE, "sh", &self.unit(), &room, &copy, user, group, &limit, SOCKET];
+        let run =
+            ["/bin/sh", "-c", TAKE, "sh", &self.unit(), &room, &copy, user, group, &limit, SOCKET, self.installed];
         actions.push(Run::new(run).within(self.seconds.saturating_add(60)).as_job().into());
         Ok(Part { actions, undo: self.end() })
     }
@@ -241,7 +248,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_new_cluster_is_forced_in_one_file_only_and_on_a_copy() {
-        let throwaway = Throwaway { begin: begin(), release: None, seconds: 120 };
+        let throwaway = Throwaway { begin: begin(), installed: "/usr/bin/etcd", release: None, seconds: 120 };
         let part = throwaway.take().expect("a part");
         let forced = |action: &&Action| serde_json::to_string(action).expect("json").contains("force-new-cluster");
         let files: Vec<&Action> = part.actions.iter().filter(forced).collect();
@@ -353,7 +360,7 @@ pub(crate) mod tests {
         let own = std::fs::metadata(dir.path()).expect("there");
         let (room, copy, user, group) = (path("room"), path("copy"), own.uid().to_string(), own.gid().to_string());
         let ended = std::process::Command::new("sh")
-            .args(["-c", TAKE, "sh", "unit", &room, &copy, &user, &group, "60", SOCKET])
+            .args(["-c", TAKE, "sh", "unit", &room, &copy, &user, &group, "60", SOCKET, &path("bin/etcd")])
             .env("PATH", format!("{}:{}", path("bin"), std::env::var("PATH").expect("a path")))
             .output()
             .expect("sh runs");

@@ -14,7 +14,7 @@ pub struct Begin<'a> {
     pub wal_dir: Option<&'a str>,
     /// `owner:group` of the data.
     pub owner: &'a str,
-    /// Path of etcdutl on the host.
+    /// Path of etcdutl on the host, or of an etcdctl that can restore snapshots.
     pub etcdutl: &'a str,
     /// The member's name.
     pub name: &'a str,
@@ -202,7 +202,7 @@ fn rename(from: &str, to: &str) -> Action {
 }
 
 /// Moves `from` into the directory `to` as `name`, and back.
-fn moved(from: &str, to: &str, name: &str) -> Part {
+pub fn moved(from: &str, to: &str, name: &str) -> Part {
     let there = format!("{to}/{name}");
     Part {
         actions: vec![
@@ -245,7 +245,8 @@ systemctl kill --signal=SIGKILL "$1"
 exec systemctl stop "$1"
 "#;
 
-fn stop_unit(unit: &str, seconds: u32) -> Action {
+/// Stops the unit, and kills it after `seconds`.
+pub fn stop_unit(unit: &str, seconds: u32) -> Action {
     Run::new(["/bin/sh", "-c", STOP, "stop", unit, &seconds.to_string()]).within(120).into()
 }
 

@@ -17,9 +17,9 @@ fn task() -> HostTask {
     }
 }
 
-fn seen(conf: Option<&str>, unit: bool, data: bool) -> Result<Found, String> {
-    let (conf, own_tokens) = (conf.map(str::to_owned), Vec::new());
-    Ok(Found { conf, unit, data, serving: false, held: false, own_tokens })
+fn seen(conf: Option<&str>, data: bool) -> Result<Found, String> {
+    let (config, own_tokens) = (conf.map(MemberConfig::of_yaml), Vec::new());
+    Ok(Found { config, data, serving: false, held: false, own_tokens })
 }
 
 fn plan_of(found: &Result<Found, String>, listed: &Listed) -> Plan {
@@ -33,7 +33,7 @@ fn compose(params: &FinishRemovalParams, task: &HostTask, found: &Result<Found, 
 
 /// The host of the third of three is back.
 pub(crate) fn sample_plan() -> Plan {
-    plan_of(&seen(Some(CONF), true, true), &Listed::No)
+    plan_of(&seen(Some(CONF), true), &Listed::No)
 }
 
 #[test]
@@ -55,16 +55,15 @@ fn what_may_be_somebody_elses_is_left_to_a_person() {
     let other_url = CONF.replace("10.77.0.13", "10.77.0.99");
     let other_dir = CONF.replace("/var/lib/etcd", "/srv/etcd");
     for conf in [&other_name, &other_url, &other_dir] {
-        assert!(!plan_of(&seen(Some(conf), true, true), &Listed::No).startable(), "{conf}");
+        assert!(!plan_of(&seen(Some(conf), true), &Listed::No).startable(), "{conf}");
     }
-    assert!(!plan_of(&seen(None, true, false), &Listed::No).startable(), "a unit that reads something else");
-    assert!(!plan_of(&seen(None, false, true), &Listed::No).startable(), "data of nobody knows whom");
-    assert!(plan_of(&seen(None, false, false), &Listed::No).startable(), "a host that was set up anew");
+    assert!(!plan_of(&seen(None, true), &Listed::No).startable(), "data of nobody knows whom");
+    assert!(plan_of(&seen(None, false), &Listed::No).startable(), "a host that was set up anew");
     assert!(!plan_of(&Err("no route to the host".into()), &Listed::No).startable());
-    let mut serving = seen(Some(CONF), true, true).expect("seen");
+    let mut serving = seen(Some(CONF), true).expect("seen");
     serving.serving = true;
     assert!(!plan_of(&Ok(serving), &Listed::No).startable(), "whoever serves was not removed");
-    let found = seen(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true, true);
+    let found = seen(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true);
     let (params, of) =
         (FinishRemovalParams { task: task().id }, |token: &str| HostTask { cluster_token: token.into(), ..task() });
     let plan = |token| compose(&params, &of(token), &found, &Listed::No);
@@ -76,7 +75,7 @@ fn after_a_rescue_the_old_etcd_is_stopped_even_where_it_serves_and_nobody_elses_
     let fence = HostTask { rescued: true, cluster_token: "old".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |conf: &str, listed: &Listed| {
-        let found = seen(Some(conf), true, true).map(|found| Found { serving: true, ..found });
+        let found = seen(Some(conf), true).map(|found| Found { serving: true, ..found });
         compose(&params, &fence, &found, listed)
     };
     let own = format!("{CONF}initial-cluster-token: 'old'\n");
@@ -93,7 +92,7 @@ fn a_fence_knows_the_tokens_that_the_cluster_had_before_and_nobody_elses() {
     let fence = HostTask { rescued: true, cluster_token: "second".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |token: &str| {
-        let found = seen(Some(&format!("{CONF}initial-cluster-token: '{token}'\n")), true, true);
+        let found = seen(Some(&format!("{CONF}initial-cluster-token: '{token}'\n")), true);
         let found = found.map(|found| Found { own_tokens: vec!["first".into()], ..found });
         compose(&params, &fence, &found, &Listed::No)
     };
@@ -103,14 +102,14 @@ fn a_fence_knows_the_tokens_that_the_cluster_had_before_and_nobody_elses() {
 
 #[test]
 fn what_held_the_removed_etcd_goes_with_it() {
-    let plan = |held| plan_of(&seen(Some(CONF), true, true).map(|found| Found { held, ..found }), &Listed::No);
+    let plan = |held| plan_of(&seen(Some(CONF), true).map(|found| Found { held, ..found }), &Listed::No);
     let lifts = |plan: &Plan| serde_json::to_string(&plan.steps[0]).expect("json").contains("quorate-hold");
     assert!(lifts(&plan(true)) && !lifts(&plan(false)));
 }
 
 #[test]
 fn a_member_that_is_back_in_its_cluster_is_left_running() {
-    let found = || seen(Some(CONF), true, true);
+    let found = || seen(Some(CONF), true);
     assert!(!plan_of(&found(), &Listed::Again).startable());
     assert!(!plan_of(&found(), &Listed::Unknown("no quorum".into())).startable());
     let unmanaged = plan_of(&found(), &Listed::Unmanaged);

@@ -6,10 +6,7 @@ use crate::{
     context::Planner,
     effect::ClusterTarget,
     error::PlanError,
-    kinds::restore_in_place::{
-        look::{Site, sites_except},
-        wal_dir,
-    },
+    kinds::restore_in_place::look::{Site, sites_except},
     membership::{self, host_of},
     quorum_probe::DECLARED_OFF,
     restoring,
@@ -250,7 +247,7 @@ async fn looked_at(
     if member.data_dir.is_empty() {
         return Ok((seen, Err("data directory unknown".into())));
     }
-    let wal = site.found.as_ref().ok().and_then(|found| wal_dir(&found.conf));
+    let wal = site.found.as_ref().ok().and_then(|found| found.wal_dir.as_deref());
     Ok((seen, survivor::data(&host, &member.data_dir, wal).await))
 }
 

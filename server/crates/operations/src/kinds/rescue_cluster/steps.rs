@@ -15,6 +15,7 @@ use crate::{
         hold::{self, Before},
         rescue::{self, DATABASE, Needed, Throwaway, cold_copy, copy_path},
         restore::{self, Begin, carry_seconds_for, seconds_for},
+        retire::Retirement,
         service,
     },
 };
@@ -260,7 +261,8 @@ impl LeftOut<'_> {
 
     /// Its data is set aside and its unit disabled, so that the hold is not needed any more.
     fn rest(&self, token: &str) -> Part {
-        let rest = service::lay_to_rest(self.unit(), &self.member.data_dir, token);
+        let rest =
+            Retirement { unit: self.unit(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }.part();
         rest.then(Part { actions: hold::lift(self.unit()), undo: Vec::new() })
     }
 }

@@ -9,6 +9,7 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
+    plan::{Check, Verdict},
     snapshots::{Bump, LogEnd, LogPosition},
     version::{Arch, Version},
     wide::Wide,

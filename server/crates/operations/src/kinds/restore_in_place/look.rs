@@ -1,23 +1,21 @@
 //! What a restore finds: who answers, and what lies on each member's host. Invariant: looks only, and asks nothing that needs
 //! quorum to be answered; a host that is not reached is a failed check.
 
+use super::settings;
 use crate::{
+    config::MemberConfig,
     context::Planner,
     effect::{ClusterTarget, MemberTarget},
     error::PlanError,
-    membership::{self, FoundConf, only_local},
+    membership::only_local,
     observe::Observed,
     restoring,
-    steps::{
-        files::Ownership,
-        hold::{self, Before},
-    },
+    steps::hold::{self, Before},
 };
 use futures::future::join_all;
 use quorate_domain::{
     HostId,
     cluster::{ClusterMemberRecord, ClusterRecord},
-    etcd_conf::setting,
     host::HostSummary,
     names::check_name,
     plan::Check,
@@ -47,7 +45,7 @@ pub(in crate::kinds) struct Found {
     pub ran: bool,
     /// Its etcd's version.
     pub etcd: Option<Version>,
-    /// Path of etcdutl; empty where there is none.
+    /// Path of etcdutl, or of an etcdctl that can restore snapshots; empty if there is neither.
     pub etcdutl: String,
     /// Its version.
     pub etcdutl_version: Option<Version>,
@@ -63,12 +61,12 @@ pub(in crate::kinds) struct Found {
     pub kept: bool,
     /// An operation that has not ended keeps its etcd from starting.
     pub held: bool,
-    /// etcd.conf, where it lies, and who owns it.
-    pub conf: String,
-    pub conf_path: String,
-    pub conf_ownership: Ownership,
-    /// etcd.conf as it was before an operation that has not ended wrote listeners for this host only into it.
-    pub conf_before: Option<String>,
+    /// Its configuration.
+    pub config: MemberConfig,
+    /// Its configuration before an unfinished operation restricted the listeners to loopback.
+    pub config_before: Option<MemberConfig>,
+    /// Its WAL directory, if that is separate.
+    pub wal_dir: Option<String>,
 }
 
 impl Found {
@@ -79,13 +77,13 @@ impl Found {
 
     /// A warning if the member serves the v2 API.
     pub fn v2_check(&self, host: &str) -> Option<Check> {
-        let enabled = setting(&self.conf, "enable-v2") == Some("true");
+        let enabled = self.config.get("enable-v2") == Some("true");
         enabled.then(|| restoring::v2_check(host, "enable-v2 is set; all v2 keys will be lost"))
     }
 
-    /// etcd.conf as it is once clients are let in again, apart from what an operation changes in it.
-    pub fn open_conf(&self) -> &str {
-        self.conf_before.as_deref().unwrap_or(&self.conf)
+    /// The configuration with which it serves clients.
+    pub fn open_config(&self) -> &MemberConfig {
+        self.config_before.as_ref().unwrap_or(&self.config)
     }
 }
 
@@ -162,17 +160,21 @@ pub(in crate::kinds) async fn sites_except(
     Ok((sites.await, elsewhere))
 }
 
-/// $1 unit, $2 data directory, $3 token, $4 the hold.
+/// $1 unit, $2 data directory, $3 token, $4 the hold, $5 etcd. Before 3.6, etcdctl restores snapshots too, and some packages have no etcdutl.
 const LOOK: &str = r#"say() { printf '%s\t%s\n' "$1" "$2"; }
-pid=$(systemctl show --property=MainPID --value "$1")
-etcd=etcd; [ "${pid:-0}" = 0 ] || etcd=/proc/$pid/exe
 say state "$(systemctl show --property=ActiveState --value "$1")"
-say etcd "$("$etcd" --version 2>/dev/null | sed -n 's/^etcd Version: //p')"
-utl=$(command -v etcdutl)
-say etcdutl "$utl"
-[ -z "$utl" ] || say etcdutl_version "$("$utl" version 2>/dev/null | sed -n 's/^etcdutl version: //p')"
+version=$("$5" --version 2>/dev/null | sed -n 's/^etcd Version: //p')
+say etcd "$version"
+for tool in "${5%/*}/etcdutl" "$(command -v etcdutl)" "${5%/*}/etcdctl" "$(command -v etcdctl)"; do
+  case $tool:$version in *utl:* | *ctl:3.[45].*) ;; *) continue ;; esac
+  found=$(ETCDCTL_API=3 "$tool" version 2>/dev/null | sed -n 's/^etcd[uc]tl version: //p')
+  [ -n "$found" ] || continue
+  say etcdutl "$tool"
+  say etcdutl_version "$found"
+  [ "$found" != "$version" ] || break
+done
 say free "$(df --output=avail --block-size=1 -- "$2" 2>/dev/null | tail -n 1 | tr -d ' ')"
-say owner "$(stat -c %U:%G -- "$2/member" 2>/dev/null || stat -c %U:%G -- "$2" 2>/dev/null)"
+say owner "$(stat -L -c %U:%G -- "$2/member" 2>/dev/null || stat -L -c %U:%G -- "$2" 2>/dev/null)"
 [ ! -e "$2/aside-$3" ] || say used yes
 [ ! -e "$2/aside-$3/member" ] || say kept yes
 [ ! -e "$4" ] || say held yes
@@ -186,17 +188,15 @@ async fn look_at(
 ) -> Result<Found, String> {
     let connection = planner.connect(&host.id, &host.name).await.map_err(|e| e.to_string())?;
     member.layout.steerable()?;
-    member.layout.editable()?;
     if member.data_dir.is_empty() {
         return Err("data directory unknown".into());
     }
-    let conf = membership::conf_of(&connection, &member.layout.conf).await?;
-    let conf = conf.ok_or_else(|| format!("{} not found", member.layout.conf))?;
-    let conf_before = match is_closed(member, &conf.text) {
-        true => conf_before(&connection, &conf, &member.layout.conf).await?,
+    let config = MemberConfig::read(&connection, &member.layout.unit).await?;
+    let config_before = match is_closed(member, &config) {
+        true => config_before(&connection, &config).await?,
         false => None,
     };
-    let said = asked(&connection, member, token).await?;
+    let said = asked(&connection, member, token, &config.binary).await?;
     let (seen, ran) = parse(&said);
     let word = |name: &str| seen.get(name).copied().unwrap_or_default();
     Ok(Found {
@@ -210,31 +210,31 @@ async fn look_at(
         used: seen.contains_key("used"),
         kept: seen.contains_key("kept"),
         held: seen.contains_key("held"),
-        conf: conf.text,
-        conf_path: conf.path,
-        conf_ownership: conf.ownership,
-        conf_before,
+        wal_dir: settings::wal_dir(&config),
+        config,
+        config_before,
     })
 }
 
 /// Whether it listens for clients on its own host only, and is expected to serve others.
-fn is_closed(member: &ClusterMemberRecord, conf: &str) -> bool {
-    let listens = setting(conf, "listen-client-urls").unwrap_or_default();
+fn is_closed(member: &ClusterMemberRecord, config: &MemberConfig) -> bool {
+    let listens = config.get("listen-client-urls").unwrap_or_default();
     let local = listens.split(',').map(str::trim).all(only_local);
     !listens.is_empty() && local && !only_local(member.client_url.trim())
 }
 
-/// What the operation kept whose token stands in an etcd.conf that it closed.
-async fn conf_before(host: &Host, conf: &FoundConf, named: &str) -> Result<Option<String>, String> {
-    let Some(token) = setting(&conf.text, "initial-cluster-token").filter(|token| check_name(token).is_ok()) else {
-        return Ok(None);
-    };
-    membership::kept_conf(host, (&conf.path, named), token).await
+/// The configuration that the operation replaced whose token is in `closed`.
+async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, String> {
+    match closed.get("initial-cluster-token").filter(|token| check_name(token).is_ok()) {
+        Some(token) => closed.as_kept(host, token).await,
+        None => Ok(None),
+    }
 }
 
-async fn asked(host: &Host, member: &ClusterMemberRecord, token: &str) -> Result<String, String> {
+async fn asked(host: &Host, member: &ClusterMemberRecord, token: &str, etcd: &str) -> Result<String, String> {
     let hold = hold::hold_path(&member.layout.unit);
-    let look = Command::script(LOOK, &[&member.layout.unit, &member.data_dir, token, &hold]).root().deadline(DEADLINE);
+    let look =
+        Command::script(LOOK, &[&member.layout.unit, &member.data_dir, token, &hold, etcd]).root().deadline(DEADLINE);
     let output = host.run(look).await.map_err(|error| error.to_string())?;
     Ok(output.text().into_owned())
 }
@@ -254,10 +254,10 @@ mod tests {
     #[test]
     fn a_member_that_serves_its_own_host_only_is_closed_unless_that_is_all_that_is_expected() {
         let mut member = crate::membership::sample::scene(1, &[]).record.members.remove(0);
-        let conf = |urls: &str| format!("name: 'lab1'\nlisten-client-urls: '{urls}'\n");
+        let conf = |urls: &str| MemberConfig::of_yaml(&format!("name: 'lab1'\nlisten-client-urls: '{urls}'\n"));
         assert!(is_closed(&member, &conf("http://127.0.0.1:2379,http://localhost:2379")));
         assert!(!is_closed(&member, &conf("http://10.77.0.11:2379,http://localhost:2379")));
-        assert!(!is_closed(&member, &conf("http://0.0.0.0:2379")) && !is_closed(&member, "name: 'lab1'\n"));
+        assert!(!is_closed(&member, &conf("http://0.0.0.0:2379")) && !is_closed(&member, &conf("")));
         member.client_url = "http://127.0.0.1:2379".into();
         assert!(!is_closed(&member, &conf("http://127.0.0.1:2379")));
     }
@@ -270,6 +270,33 @@ mod tests {
         assert_eq!(voters(&target.members, &answers), ["lab1", "lab2"]);
         answers[0] = None;
         assert_eq!(voters(&target.members, &answers), ["lab2"]);
+    }
+
+    #[test]
+    fn the_restore_tool_comes_from_beside_etcd_and_is_etcdctl_only_before_3_6() {
+        let chosen = |etcd: &str, tools: &[(&str, &str)]| {
+            let dir = tempfile::tempdir().expect("a directory");
+            let program = |name: &str, output: String| {
+                let path = dir.path().join(name);
+                std::fs::write(&path, format!("#!/bin/sh\necho '{output}'\n")).expect("written");
+                std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))
+                    .expect("a program");
+                path
+            };
+            let binary = program("etcd", format!("etcd Version: {etcd}"));
+            for (name, version) in tools {
+                program(name, format!("{name} version: {version}"));
+            }
+            let mut look = std::process::Command::new("sh");
+            look.args(["-c", LOOK, "sh", "none.service", "/none", "token", "/none"]).arg(binary);
+            let output = String::from_utf8(look.output().expect("sh runs").stdout).expect("text");
+            let tool = std::path::PathBuf::from(*parse(&output).0.get("etcdutl")?);
+            Some(tool.strip_prefix(dir.path()).ok()?.to_str()?.to_owned())
+        };
+        assert_eq!(chosen("3.5.99", &[("etcdutl", "3.5.99"), ("etcdctl", "3.5.99")]).as_deref(), Some("etcdutl"));
+        assert_eq!(chosen("3.5.99", &[("etcdutl", "3.5.98"), ("etcdctl", "3.5.99")]).as_deref(), Some("etcdctl"));
+        assert_eq!(chosen("3.4.99", &[("etcdctl", "3.4.99")]).as_deref(), Some("etcdctl"));
+        assert_eq!(chosen("3.6.99", &[("etcdctl", "3.6.99")]), None);
     }
 
     #[test]

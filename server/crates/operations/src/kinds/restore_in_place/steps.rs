@@ -3,6 +3,7 @@
 
 use super::look::{Found, Site};
 use crate::{
+    config::MemberConfig,
     effect::{
         Action, ClusterTarget, ClusterUpdate, Condition, Effect, MemberCall, MemberRef, MemberTarget, Place, Run,
         SnapshotRef, SnapshotWork,
@@ -24,10 +25,10 @@ const RESTART_SECONDS: u32 = 180;
 pub(in crate::kinds) struct Work<'a> {
     pub site: &'a Site,
     pub found: &'a Found,
-    /// Its etcd.conf once clients are let in.
-    pub open: String,
-    /// Its etcd.conf until then.
-    pub closed: String,
+    /// Its configuration once clients are let in.
+    pub open: MemberConfig,
+    /// Its configuration until then.
+    pub closed: MemberConfig,
     pub begin: Begin<'a>,
 }
 
@@ -96,12 +97,7 @@ impl Whole<'_> {
         steps.push(self.each(
             "close",
             "Set the new cluster token and restrict client listeners to localhost",
-            |work| {
-                let conf = &work.found.conf;
-                let conf =
-                    files::put(work.conf_path(), &work.found.conf_ownership, &work.closed, Some(conf), self.token);
-                work.lane(conf.then(self.begins_at()))
-            },
+            |work| work.lane(work.closed.write(&work.found.config, self.token).then(self.begins_at())),
         ));
         steps.push(self.each("start", "Unblock etcd and start all members", |work| {
             let undo = [hold::hold(work.unit()), work.stop(self.stop_seconds)].concat();
@@ -178,15 +174,7 @@ impl Whole<'_> {
     pub fn open(&self) -> Vec<Step> {
         let open = |(i, work): (usize, &Work<'_>)| {
             let name = &work.site.member.name;
-            let put = Effect::PutFile {
-                path: work.conf_path().to_owned(),
-                owner: work.found.conf_ownership.owner.clone(),
-                group: work.found.conf_ownership.group.clone(),
-                mode: work.found.conf_ownership.mode,
-                content: work.open.clone(),
-                before: Some(work.closed.clone()),
-            };
-            let mut actions: Vec<Action> = vec![put.into()];
+            let mut actions = work.open.overwrite(&work.closed);
             let who = work.member_ref();
             if self.members.len() > 1 {
                 actions.push(membership::call(&self.half_open(i), MemberCall::StepAside(who.clone())));
@@ -261,10 +249,6 @@ pub(in crate::kinds) fn ports(member: &ClusterMemberRecord) -> [u16; 2] {
 impl Work<'_> {
     pub fn unit(&self) -> &str {
         &self.site.member.layout.unit
-    }
-
-    fn conf_path(&self) -> &str {
-        &self.found.conf_path
     }
 
     pub fn lane(&self, part: Part) -> Lane {

@@ -1,8 +1,11 @@
 //! What a restore in place plans, by what is found.
 
-use super::*;
-use crate::{kinds::install_cluster::tests::host, membership::sample, plan::Lane, steps::accounts};
-use quorate_domain::{version::Version, wide::Wide};
+use super::{
+    settings::{on_loopback, open_and_closed, wal_dir},
+    *,
+};
+use crate::{config::MemberConfig, kinds::install_cluster::tests::host, membership::sample, plan::Lane};
+use quorate_domain::{cluster::ClusterMemberRecord, version::Version, wide::Wide};
 
 pub(crate) const CONF: &str = "name: 'lab1'\ndata-dir: '/var/lib/etcd'\ninitial-cluster-token: 'demo-1'\n\
                     listen-client-urls: 'http://10.77.0.11:2379,http://localhost:2379'\nlog-level: info\n";
@@ -19,10 +22,9 @@ pub(in crate::kinds) fn found(n: u8) -> Found {
         used: false,
         kept: false,
         held: false,
-        conf_before: None,
-        conf: CONF.replace("lab1", &format!("lab{n}")),
-        conf_path: "/etc/etcd/etcd.conf".into(),
-        conf_ownership: accounts::own(0o644),
+        config: MemberConfig::of_yaml(&CONF.replace("lab1", &format!("lab{n}"))),
+        config_before: None,
+        wal_dir: None,
     }
 }
 
@@ -116,8 +118,8 @@ fn what_was_held_stays_held_by_an_undo_and_what_was_closed_is_open_again_afterwa
     let closed = CONF.replace("http://10.77.0.11:2379,http://localhost:2379", "http://127.0.0.1:2379");
     let plan = plan_with(|sites, _, _| {
         let found = sites[0].found.as_mut().expect("found");
-        (found.held, found.ran, found.conf_before) = (true, false, Some(found.conf.clone()));
-        found.conf = closed;
+        (found.held, found.ran, found.config_before) = (true, false, Some(found.config.clone()));
+        found.config = MemberConfig::of_yaml(&closed);
     });
     let verdict = |check: &&Check| check.name == "held" && check.verdict == Verdict::Warn;
     assert_eq!(plan.checks.iter().filter(verdict).count(), 1, "{:?}", plan.checks);
@@ -148,7 +150,7 @@ fn what_forbids_a_restore_is_a_failed_check() {
     assert_eq!(failed(|sites, _, _| of(sites, |f| f.free = Some(2 << 30))), ["disk"]);
     assert_eq!(failed(|sites, _, _| of(sites, |f| f.staging = Some(1 << 29))), ["staging_disk"]);
     assert_eq!(failed(|sites, _, _| of(sites, |f| f.etcdutl_version = None)), ["etcdutl"]);
-    assert_eq!(failed(|sites, _, _| of(sites, |f| f.conf.push_str("discovery: x\n"))), ["etcd_conf"]);
+    assert_eq!(failed(|sites, _, _| of(sites, |f| f.config = MemberConfig::of_yaml(CONF))), ["etcd_conf"]);
     assert_eq!(failed(|sites, _, _| of(sites, |f| f.used = true)), ["token_used"]);
     assert_eq!(failed(|_, _, s| s.version = Some(Version::new(3, 6, 0))), ["version"; 3]);
     assert_eq!(
@@ -160,26 +162,27 @@ fn what_forbids_a_restore_is_a_failed_check() {
 #[test]
 fn until_it_is_open_a_member_listens_on_its_own_host_only() {
     let member = sample::scene(1, &[]).record.members.remove(0);
-    let (open, closed) = confs(&member, CONF, "lab1=http://10.77.0.11:2380", "new").expect("understood");
+    let of = |text: &str| open_and_closed(&member, &MemberConfig::of_yaml(text), "lab1=http://10.77.0.11:2380", "new");
+    let (open, closed) = of(CONF).expect("understood");
+    let (open, closed) = (&open.main_file().text, &closed.main_file().text);
     assert!(open.contains("initial-cluster-token: 'new'") && open.contains("initial-cluster-state: 'existing'"));
     assert!(open.contains("http://10.77.0.11:2379,http://localhost:2379"), "{open}");
     assert!(closed.contains("listen-client-urls: 'http://127.0.0.1:2379'\n"), "{closed}");
     let elsewhere = CONF.replace(":2379", ":2399");
-    assert!(confs(&member, &elsewhere, "x", "new").is_err(), "another port than the console knows");
-    assert!(confs(&member, "name: other\n", "x", "new").is_err());
+    assert!(of(&elsewhere).is_err(), "another port than the console knows");
+    assert!(of("name: other\n").is_err() && of(&format!("{CONF}force-new-cluster: true\n")).is_err());
+    let (discovered, _) = of(&format!("{CONF}discovery-srv: example.net\n")).expect("discovery does not matter");
+    assert_eq!((discovered.get("initial-cluster"), discovered.get("initial-cluster-token")), (None, Some("new")));
     assert_eq!(on_loopback("https://[::]:1, unix://a:2,https://0.0.0.0:1"), "https://127.0.0.1:1,unix://a:2");
 }
 
 #[test]
 fn a_log_with_a_disk_of_its_own_is_told_from_one_that_lies_with_the_data() {
-    let with = |dir: &str| format!("{CONF}wal-dir: {dir}\n");
-    assert_eq!(wal_dir(&with("/wal/etcd")), Some("/wal/etcd"));
+    let of = |dir: &str| wal_dir(&MemberConfig::of_yaml(&format!("{CONF}wal-dir: {dir}\n")));
+    assert_eq!(of("/wal/etcd").as_deref(), Some("/wal/etcd"));
     for usual in ["", "''", "/var/lib/etcd/member/wal/"] {
-        assert_eq!(wal_dir(&with(usual)), None, "{usual}");
+        assert_eq!(of(usual), None, "{usual}");
     }
-    let member = sample::scene(1, &[]).record.members.remove(0);
-    let why = confs(&member, &with("wal"), "x", "new").expect_err("below a directory that nobody knows");
-    assert!(why.contains("wal-dir is wal"), "{why}");
 }
 
 #[test]

@@ -1,0 +1,81 @@
+//! A member's settings during and after a restore. Pure.
+
+use crate::{
+    config::{Change, MemberConfig},
+    membership,
+    observe::LOOPBACK,
+};
+use quorate_domain::{cluster::ClusterMemberRecord, names::split_url};
+use std::path::Path;
+
+/// etcd's default for `listen-client-urls`.
+const DEFAULT_LISTENER: &str = "http://localhost:2379";
+
+/// The member's name, or etcd's default.
+pub(in crate::kinds) fn name(config: &MemberConfig) -> &str {
+    config.get("name").unwrap_or("default")
+}
+
+/// The absolute data directory, or etcd's default.
+pub(in crate::kinds) fn data_dir(config: &MemberConfig) -> String {
+    let default = || format!("{}/{}.etcd", config.working_directory.trim_end_matches('/'), name(config));
+    config.path("data-dir").unwrap_or_else(default)
+}
+
+/// The WAL directory, unless it is the default one, which moves with the data.
+pub(in crate::kinds) fn wal_dir(config: &MemberConfig) -> Option<String> {
+    config.path("wal-dir").filter(|dir| Path::new(dir) != Path::new(&data_dir(config)).join("member/wal"))
+}
+
+/// The member's configuration once it is open to clients, and until then.
+///
+/// # Errors
+/// The configuration belongs to another member, would undo the restore, or cannot be changed.
+pub(in crate::kinds) fn open_and_closed(
+    member: &ClusterMemberRecord,
+    config: &MemberConfig,
+    initial_cluster: &str,
+    token: &str,
+) -> Result<(MemberConfig, MemberConfig), String> {
+    if config.get("force-new-cluster").is_some_and(|value| value != "false") {
+        return Err("force-new-cluster is set, which creates a single-member cluster at every start".into());
+    }
+    if name(config) != member.name {
+        return Err(format!("name is {}, expected {}", name(config), member.name));
+    }
+    if Path::new(&data_dir(config)) != Path::new(&member.data_dir) {
+        return Err(format!("data-dir is {}, expected {}", data_dir(config), member.data_dir));
+    }
+    let (_, port) = split_url(&member.client_url)?;
+    let listeners = config.get("listen-client-urls").unwrap_or(DEFAULT_LISTENER);
+    if !listeners.split(',').any(|url| split_url(url.trim()).is_ok_and(|(_, found)| found == port)) {
+        return Err(format!("the member does not listen on the expected client port {port}"));
+    }
+    // etcd rejects initial-cluster together with discovery, and needs neither once it has data.
+    let mut changes: Vec<Change<'_>> = Vec::new();
+    if config.discovery().is_empty() {
+        changes.extend(membership::as_existing(initial_cluster));
+    }
+    changes.push(("initial-cluster-token", Some(token.to_owned())));
+    let open = config.with(&changes)?;
+    let local = |key: &'static str| Some((key, Some(on_loopback(config.get(key)?))));
+    let local: Vec<Change<'_>> =
+        ["listen-client-urls", "listen-client-http-urls"].into_iter().filter_map(local).collect();
+    let closed = open.with(&local)?;
+    Ok((open, closed))
+}
+
+/// The same listeners on loopback, each port once. A Unix socket is already local.
+pub(super) fn on_loopback(urls: &str) -> String {
+    let mut local: Vec<String> = Vec::new();
+    for url in urls.split(',').map(str::trim) {
+        let there = match (url.split_once("://"), split_url(url)) {
+            (Some((scheme @ ("http" | "https"), _)), Ok((_, port))) => format!("{scheme}://{LOOPBACK}:{port}"),
+            _ => url.to_owned(),
+        };
+        if !local.contains(&there) {
+            local.push(there);
+        }
+    }
+    local.join(",")
+}

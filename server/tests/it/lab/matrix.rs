@@ -1,0 +1,289 @@
+//! Every operation on every layout of `layouts.sh`, judged by etcdctl and by a reboot of all members.
+
+use super::{PATIENCE, cluster::Cluster};
+use futures::{FutureExt, future::join_all};
+use quorate_testkit::{app::text, lab::LabHost, until::until};
+use serde_json::{Value, json};
+use std::{panic::AssertUnwindSafe, time::Instant};
+
+const QUOTA: &str = "4294967296";
+
+/// An adopted cluster with the key `kept`. The first host always stays a member, because etcdctl runs there.
+struct Matrix {
+    cluster: Cluster,
+    /// Indexes of the hosts that run members.
+    members: Vec<usize>,
+    snapshot: String,
+}
+
+impl Matrix {
+    async fn adopt(layout: &str, hosts: usize, members: usize) -> Self {
+        let cluster = Cluster::adopted(layout, hosts, members).await;
+        cluster.import_ca().await;
+        cluster.site.etcdctl(0, "put kept yes").await;
+        let matrix = Self { cluster, members: (0..members).collect(), snapshot: String::new() };
+        if layout.starts_with("debian") {
+            matrix.exec(hosts - 1, "apt-get update").await;
+        }
+        matrix
+    }
+
+    fn host(&self, index: usize) -> &LabHost {
+        &self.cluster.site.lab.hosts()[index]
+    }
+
+    async fn exec(&self, index: usize, script: &str) -> String {
+        self.cluster.site.lab.exec(self.host(index), script).await
+    }
+
+    async fn member_id(&self, index: usize) -> String {
+        let view = self.cluster.view().await;
+        let members = view["members"].as_array().expect("members");
+        let member = members.iter().find(|member| member["host"] == self.cluster.site.ids[index]);
+        text(&member.unwrap_or_else(|| panic!("no member on host {index}: {view}"))["id"])
+    }
+
+    /// Exactly the expected members vote, and each one accepts a write and has the data.
+    async fn judge(&self) {
+        let site = &self.cluster.site;
+        let list = site.etcdctl(0, "member list").await;
+        let voters = list.lines().filter(|line| line.contains(", started, ") && line.ends_with(", false"));
+        assert_eq!((voters.count(), list.lines().count()), (self.members.len(), self.members.len()), "{list}");
+        for &index in &self.members {
+            site.etcdctl(index, "--command-timeout=30s put written yes").await;
+            assert_eq!(site.etcdctl(index, "get kept --print-value-only").await, "yes\n", "on host {index}");
+        }
+        self.cluster.healthy(self.members.len()).await;
+    }
+
+    async fn on_members(&self, script: &str) -> Vec<String> {
+        join_all(self.members.iter().map(|&index| self.exec(index, script))).await
+    }
+
+    /// Waits until the console has stopped the former member on this host.
+    async fn retired(&self, index: usize) {
+        let (site, path) = (&self.cluster.site, format!("/hosts/{}", self.cluster.site.ids[index]));
+        until(PATIENCE, "the former member is retired", async || {
+            site.app.get(&format!("{path}/tasks")).await == json!([])
+                && site.app.get(&path).await["operation"].is_null()
+        })
+        .await;
+        let state = self.exec(index, "systemctl is-active etcd; systemctl is-enabled etcd; true").await;
+        assert_eq!(state, "inactive\ndisabled\n", "on host {index}");
+    }
+
+    async fn snapshot(&mut self) {
+        self.snapshot = self.cluster.gone_through().await;
+        let bundle = self.cluster.site.app.get(&format!("/snapshots/{}/bundle", self.snapshot)).await;
+        let members = bundle["members"].as_array().expect("members");
+        let complete = members.iter().filter(|m| m["problem"] == "" && m["files"].to_string().contains(":2380"));
+        assert_eq!(complete.count(), self.members.len(), "{bundle}");
+    }
+
+    async fn rolling_restart(&self) {
+        let invocation = "systemctl show --property=InvocationID etcd";
+        let before = self.on_members(invocation).await;
+        self.cluster.run("rolling_restart", json!({"cluster": self.cluster.id})).await;
+        assert!(self.on_members(invocation).await.iter().all(|id| !before.contains(id)), "a member was not restarted");
+    }
+
+    async fn settings(&self) {
+        self.cluster.run("edit_settings", json!({"cluster": self.cluster.id, "settings": {"quota": QUOTA}})).await;
+        self.assert_quota().await;
+    }
+
+    /// etcd logs its effective settings when it starts.
+    async fn assert_quota(&self) {
+        let log =
+            "journalctl --output=cat _SYSTEMD_INVOCATION_ID=$(systemctl show --property=InvocationID --value etcd)";
+        for log in self.on_members(&format!("journalctl --sync; {log} | grep 'starting an etcd server'")).await {
+            assert!(log.contains(&format!("\"quota-backend-bytes\":{QUOTA}")), "{log}");
+        }
+    }
+
+    async fn restore(&self) {
+        let site = &self.cluster.site;
+        site.etcdctl(0, "del kept").await;
+        site.etcdctl(0, "put later yes").await;
+        let params = json!({"cluster": self.cluster.id, "snapshot": self.snapshot});
+        self.cluster.run_and_open("restore_in_place", params).await;
+        assert_eq!(site.etcdctl(0, "get later").await, "");
+    }
+
+    async fn add(&mut self, hosts: &[usize]) {
+        let mut params = self.cluster.add(hosts[0]);
+        params["members"] = hosts.iter().map(|&index| json!({"host": self.cluster.site.ids[index]})).collect();
+        self.cluster.run("add_member", params).await;
+        self.members.extend(hosts);
+    }
+
+    async fn remove(&mut self, index: usize) {
+        let params = json!({"cluster": self.cluster.id, "member": self.member_id(index).await});
+        self.cluster.run("remove_member", params).await;
+        self.members.retain(|&member| member != index);
+        self.retired(index).await;
+    }
+
+    async fn replace(&mut self, failed: usize, new: usize) {
+        let id = self.member_id(failed).await;
+        self.cluster.site.lab.kill(self.host(failed)).await;
+        self.cluster.voters(self.members.len() - 1, self.members.len()).await;
+        self.cluster.run("replace_member", self.cluster.replace(&id, new)).await;
+        self.members.retain(|&member| member != failed);
+        self.members.push(new);
+    }
+
+    /// All hosts but the first lose power. Returns those hosts.
+    async fn recover_quorum(&mut self) -> Vec<usize> {
+        let lost = self.members.split_off(1);
+        for &index in &lost {
+            self.cluster.site.lab.kill(self.host(index)).await;
+        }
+        let unfenced: Vec<&String> = lost.iter().map(|&index| &self.cluster.site.ids[index]).collect();
+        self.cluster.run_and_open("rescue_cluster", json!({"cluster": self.cluster.id, "unfenced": unfenced})).await;
+        lost
+    }
+
+    /// The lost hosts boot with their old data, are fenced, and join again.
+    async fn rejoin(&mut self, lost: &[usize]) {
+        join_all(lost.iter().map(|&index| self.cluster.site.lab.start(self.host(index)))).await;
+        join_all(lost.iter().map(|&index| self.retired(index))).await;
+        self.add(lost).await;
+    }
+
+    async fn reboot(&self) {
+        let lab = &self.cluster.site.lab;
+        for &index in &self.members {
+            lab.kill(self.host(index)).await;
+        }
+        join_all(self.members.iter().map(|&index| lab.start(self.host(index)))).await;
+        until(PATIENCE, "every member is ready", async || {
+            self.on_members("systemctl is-active etcd; true").await.iter().all(|state| state == "active\n")
+        })
+        .await;
+        self.assert_quota().await;
+    }
+
+    async fn run(&mut self, operation: &str) {
+        match operation {
+            "adopt" => {}
+            "snapshot" => self.snapshot().await,
+            "rolling restart" => self.rolling_restart().await,
+            "settings" => self.settings().await,
+            "restore" => self.restore().await,
+            "add" => self.add(&[3]).await,
+            "remove" => self.remove(2).await,
+            "replace" => self.replace(3, 2).await,
+            "quorum recovery" => {
+                let lost = self.recover_quorum().await;
+                self.judge().await;
+                self.rejoin(&lost).await;
+            }
+            _ => self.reboot().await,
+        }
+        self.judge().await;
+    }
+
+    /// Whether a failure has left the cluster unusable for further operations.
+    async fn is_broken(&self) -> bool {
+        let operations = self.cluster.site.app.get("/operations").await;
+        let unfinished = |operation: &Value| operation["state"] != "done";
+        operations.as_array().expect("operations").iter().any(unfinished)
+            || self.cluster.view().await["tolerance"]["healthy"] != self.members.len()
+    }
+}
+
+/// Continues after an operation that failed without harm, so that one run reports as much as possible.
+async fn all_operations(layout: &str) {
+    let mut matrix = Matrix::adopt(layout, 4, 3).await;
+    let mut failed = Vec::new();
+    let operations = [
+        "adopt",
+        "snapshot",
+        "rolling restart",
+        "settings",
+        "restore",
+        "add",
+        "remove",
+        "replace",
+        "quorum recovery",
+        "reboot",
+    ];
+    for operation in operations {
+        let started = Instant::now();
+        if matches!(operation, "remove" | "replace") && failed.contains(&"add") {
+            eprintln!("{layout}: {operation}: skipped");
+        } else if AssertUnwindSafe(matrix.run(operation)).catch_unwind().await.is_ok() {
+            eprintln!("{layout}: {operation}: passed in {:.1?}", started.elapsed());
+        } else {
+            eprintln!("{layout}: {operation}: FAILED");
+            failed.push(operation);
+            assert!(!matrix.is_broken().await, "{layout}: {failed:?} failed; the remaining operations cannot run");
+        }
+    }
+    assert!(failed.is_empty(), "{layout}: {failed:?} failed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_environment_file_cluster_with_tls_grows_is_restored_and_recovers_from_quorum_loss() {
+    let mut matrix = Matrix::adopt("env-tls+fast+no-loopback+secure-path", 3, 2).await;
+    matrix.add(&[2]).await;
+    matrix.judge().await;
+    matrix.run("snapshot").await;
+    matrix.run("restore").await;
+    matrix.recover_quorum().await;
+    matrix.judge().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_a_restore_of_flags_is_rolled_back_and_reverted_byte_for_byte_and_uninstall_keeps_the_files() {
+    let mut matrix = Matrix::adopt("flags+wal-dir", 2, 2).await;
+    matrix.run("snapshot").await;
+    let files = "find /etc/etcd /etc/systemd/system/etcd.service* -type f -exec sha256sum {} + | sort";
+    let before = matrix.on_members(files).await;
+    let (cluster, app) = (&matrix.cluster, &matrix.cluster.site.app);
+    cluster.site.etcdctl(0, "put later yes").await;
+    let assert_unchanged = async || {
+        matrix.judge().await;
+        assert_eq!(cluster.site.etcdctl(0, "get later --print-value-only").await, "yes\n");
+        assert_eq!(matrix.on_members(files).await, before);
+    };
+
+    let params = json!({"cluster": cluster.id, "snapshot": matrix.snapshot});
+    let restore = app.start_operation("restore_in_place", params.clone()).await;
+    assert_eq!(app.rest(&restore, PATIENCE).await["summary"]["state"], "waiting");
+    app.post(&format!("/operations/{restore}/undo"), json!({})).await;
+    assert_eq!(app.rest(&restore, PATIENCE).await["summary"]["state"], "unwound");
+    assert_unchanged().await;
+
+    cluster.run_and_open("restore_in_place", params).await;
+    cluster.run("return_from_restore", json!({"cluster": cluster.id})).await;
+    assert_unchanged().await;
+
+    cluster.run("uninstall_cluster", json!({"cluster": cluster.id})).await;
+    assert_eq!(matrix.on_members(files).await, before);
+    assert_eq!(matrix.on_members("ls /srv/fast/wal; ls -d /var/lib/etcd/member 2>/dev/null; true").await, ["", ""]);
+}
+
+macro_rules! layouts {
+    ($($name:ident: $layout:literal,)*) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $name() {
+            all_operations($layout).await;
+        }
+    )*};
+}
+
+layouts! {
+    soak_debian: "debian",
+    soak_rpm: "rpm",
+    soak_env_tls: "env-tls",
+    soak_env_root: "env-root",
+    soak_flags: "flags",
+    soak_yaml: "yaml",
+    soak_yaml_tls: "yaml-tls",
+    soak_host_names: "host-names",
+    soak_any_address: "any-address",
+    soak_login_wal_dir_and_linked_data: "env-tls+fast+login+wal-dir+data-link",
+    soak_mounted_data: "rpm+data-mount",
+}
