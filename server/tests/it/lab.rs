@@ -23,6 +23,7 @@ mod jump;
 mod keys;
 mod layouts;
 mod many_hosts;
+mod matrix;
 mod membership;
 mod mirror;
 mod packages;

@@ -5,7 +5,7 @@ use crate::{
     effect::{Action, ClusterTarget, Condition, Effect, HostPart, KeysCall, Place, Run, SshKeyWork},
     plan::{Lane, Login, Plan, Step},
     shell::{line, word},
-    steps::service,
+    steps::retire::Retirement,
 };
 use etcdctl::ctl;
 use quorate_domain::{
@@ -229,7 +229,8 @@ fn by_console(work: SshKeyWork, host: &str) -> String {
 
 /// Tells whoever runs the script what is left to be done on a host that is not reached.
 fn once_it_is_back(part: &HostPart) -> String {
-    let actions = service::lay_to_rest(&part.layout.unit, &part.data_dir, &part.token).actions;
+    let actions = Retirement { unit: &part.layout.unit, data_dir: &part.data_dir, wal_dir: None, token: &part.token };
+    let actions = actions.manual();
     let commands: Vec<String> = actions
         .iter()
         .filter_map(|action| match &action.effect {

@@ -8,6 +8,7 @@ pub mod hold;
 pub mod packages;
 pub mod rescue;
 pub mod restore;
+pub mod retire;
 pub mod service;
 
 use crate::effect::{Action, Condition, Run};
