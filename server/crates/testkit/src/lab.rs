@@ -170,6 +170,11 @@ impl Lab {
         assert!(output.status.success(), "layouts.sh {layout}: {}\n{}", output.status, stderr(&output));
     }
 
+    /// Installs Debian packages that the base image lacks. The first use downloads them.
+    pub async fn install(&self, host: &LabHost, packages: &[&str]) {
+        self.on("install", host, &packages.iter().map(|package| (*package).to_owned()).collect::<Vec<_>>()).await;
+    }
+
     /// Cuts the power: everything on the host dies at once, its disk stays.
     pub async fn kill(&self, host: &LabHost) {
         self.on("kill", host, &[]).await;
