@@ -1,9 +1,9 @@
 //! Parameters of the operations that change a cluster's certificates.
 
-use crate::ClusterId;
+use crate::{ClusterId, Timestamp, pki::CertificateInfo};
 use serde::{Deserialize, Serialize};
 
-/// Parameters of `enable_tls`, `renew_certificates` and `rotate_ca`.
+/// Parameters of `enable_tls` and `rotate_ca`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -13,4 +13,45 @@ pub struct TlsParams {
     /// Unique name for the files that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
+}
+
+/// Parameters of `renew_certificates`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RenewParams {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// Renew only certificates that the console issued and that have at most a third of their lifetime left.
+    #[serde(default)]
+    pub only_due: bool,
+    /// Unique name for the files that the operation saves on hosts; generated if empty.
+    #[serde(default)]
+    pub token: String,
+}
+
+/// Whether automatic renewal replaces `certificate` now. No certificate outlives its CA, so renewing one that ends with `ca`
+/// would gain nothing.
+pub fn is_due(certificate: &CertificateInfo, ca: &CertificateInfo, now: Timestamp) -> bool {
+    let (left, lifetime) = (certificate.not_after.since(now), certificate.not_after.since(certificate.not_before));
+    certificate.issued_by_console && left <= lifetime / 3 && ca.not_after > certificate.not_after
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_own_certificate_is_due_in_its_last_third_if_the_ca_outlives_it() {
+        let until = |end| CertificateInfo {
+            not_before: Timestamp(0),
+            not_after: Timestamp(end),
+            issued_by_console: true,
+            ..CertificateInfo::default()
+        };
+        let (own, ca) = (until(90), until(900));
+        assert_eq!([59, 60, 91].map(|now| is_due(&own, &ca, Timestamp(now))), [false, true, true]);
+        assert!(!is_due(&own, &until(90), Timestamp(80)));
+        assert!(!is_due(&CertificateInfo { issued_by_console: false, ..own }, &ca, Timestamp(80)));
+    }
 }

@@ -1,0 +1,72 @@
+//! Automatic renewal: starts a normal `renew_certificates` operation for certificates that are due.
+
+use crate::{
+    audit::{AuditDraft, CONSOLE},
+    error::{CoreError, chain},
+    jobs::Jobs,
+    operations::Operations,
+};
+use quorate_domain::{
+    Problem, ProblemKind,
+    cluster::{ClusterRecord, Scheme},
+    operation::{OperationKind, OperationParams},
+    plan::Verdict,
+    tls::RenewParams,
+};
+use std::time::Duration;
+
+/// Lets unfinished operations resume first.
+const FIRST_CHECK: Duration = Duration::from_secs(10);
+/// Each check reads the certificates over SSH, and a certificate is due for months before it expires.
+const CHECK_EVERY: Duration = Duration::from_secs(6 * 3600);
+/// The pause after any renewal, so that a user's rollback is not overruled at the next check or restart.
+const PAUSE_MILLIS: u64 = 24 * 3_600_000;
+/// How many of the cluster's latest operations are searched for that renewal.
+const RECENT: u32 = 10;
+
+impl Operations {
+    pub(crate) fn start_renewal_job(&self, jobs: &Jobs) {
+        let run = |service: Self| async move { service.renew_due_certificates().await };
+        jobs.every_after("certificate_renewal", FIRST_CHECK, CHECK_EVERY, self, run);
+    }
+
+    /// Checks all clusters. Fails if a due certificate cannot be renewed in any of them.
+    async fn renew_due_certificates(&self) -> Result<(), CoreError> {
+        let mut result = Ok(());
+        for cluster in self.store.clusters().await?.iter().filter(|cluster| cluster.scheme == Scheme::Https) {
+            if let Err(error) = self.renew_if_due(cluster).await {
+                tracing::warn!(cluster = cluster.name, error = chain(&error), "cannot renew certificates");
+                result = Err(error);
+            }
+        }
+        result
+    }
+
+    async fn renew_if_due(&self, cluster: &ClusterRecord) -> Result<(), CoreError> {
+        let pki = self.pki.stored(&cluster.id).await?;
+        if !pki.auto_renew || pki.current.is_none() || self.clusters.maintenance_of(&cluster.id).await?.is_some() {
+            return Ok(());
+        }
+        let (kind, now) = (OperationKind::RenewCertificates.name(), self.clock.now());
+        let recent = self.store.operations(RECENT, None, Some(&cluster.id)).await?;
+        if recent
+            .iter()
+            .any(|row| row.state.unfinished() || row.kind == kind && now.since(row.started_at) < PAUSE_MILLIS)
+        {
+            return Ok(());
+        }
+        let params = RenewParams { cluster: cluster.id.clone(), only_due: true, token: String::new() };
+        let plan = self.engine()?.plan(OperationParams::RenewCertificates(params)).await?;
+        if plan.steps.is_empty() {
+            return Ok(());
+        }
+        if let Some(check) = plan.checks.iter().find(|check| check.verdict == Verdict::Fail) {
+            return Err(CoreError::conflict(format!("{}. {}", check.answer, check.advice)));
+        }
+        match self.accept(&plan, CONSOLE, AuditDraft::by_console("operation.start", &plan.title)).await {
+            // A conflict means that another operation has started since the check.
+            Ok(_) | Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The configurations that a member passes through on its way from HTTP to HTTPS.
+
+use crate::{
+    certificates::{Side, managed_settings},
+    config::{Change, MemberConfig},
+};
+
+const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-urls"];
+
+/// A member's configuration after each of the three passes. A pass with nothing to do repeats the previous one.
+pub(super) struct Stages {
+    /// It has TLS files and listens for both kinds of client. It still advertises HTTP, because Patroni and other clients
+    /// that discover members switch to the advertised URLs, with or without a certificate.
+    pub both: MemberConfig,
+    /// Its peer URL uses HTTPS.
+    pub peers: MemberConfig,
+    /// It advertises and serves only HTTPS.
+    pub closed: MemberConfig,
+}
+
+impl Stages {
+    /// `advertised` are the client URLs in the member list. `peer_url` and `initial_cluster` are the final values.
+    pub fn of(
+        config: &MemberConfig,
+        advertised: &[String],
+        peer_url: &str,
+        initial_cluster: &str,
+    ) -> Result<Self, String> {
+        let side_of = |name: &str| if name.starts_with("peer-") { Side::Peer } else { Side::Client };
+        let mut first: Vec<Change> = managed_settings();
+        first.retain(|(name, _)| !uses_tls(config, side_of(name)));
+        let mut last: Vec<Change> = Vec::new();
+        for name in CLIENT_LISTENERS {
+            let present = urls(config, name);
+            if present.iter().any(|url| is_plain(url)) {
+                let secure: Vec<String> = present.iter().map(|url| https(url)).collect();
+                first.push((name, list(present.iter().chain(&secure))));
+                last.push((name, list(&secure)));
+            }
+        }
+        if advertised.iter().any(|url| is_plain(url)) {
+            // etcd requires this setting once a listener is set.
+            if config.get("advertise-client-urls").is_none() {
+                first.push(("advertise-client-urls", list(advertised)));
+            }
+            last.push(("advertise-client-urls", list(&advertised.iter().map(|url| https(url)).collect::<Vec<_>>())));
+        }
+        let mut second: Vec<Change> = Vec::new();
+        let listeners = urls(config, "listen-peer-urls");
+        if listeners.iter().any(|url| is_plain(url)) {
+            second.push(("listen-peer-urls", list(&listeners.iter().map(|url| https(url)).collect::<Vec<_>>())));
+            second.push(("initial-advertise-peer-urls", Some(peer_url.to_owned())));
+            second.extend(config.get("initial-cluster").map(|_| ("initial-cluster", Some(initial_cluster.to_owned()))));
+        }
+        let both = config.with(&first)?;
+        let peers = both.with(&second)?;
+        Ok(Self { closed: peers.with(&last)?, both, peers })
+    }
+}
+
+/// Whether the member has an HTTPS listener on `side`.
+pub(super) fn uses_tls(config: &MemberConfig, side: Side) -> bool {
+    let name = if side == Side::Peer { "listen-peer-urls" } else { "listen-client-urls" };
+    urls(config, name).iter().any(|url| url.starts_with("https://"))
+}
+
+/// The URLs of a setting, or etcd's default.
+pub(super) fn urls(config: &MemberConfig, name: &str) -> Vec<String> {
+    let default = match name {
+        "listen-client-urls" => "http://localhost:2379",
+        "listen-peer-urls" => "http://localhost:2380",
+        _ => "",
+    };
+    let urls = config.get(name).unwrap_or(default).split(',').map(str::trim);
+    urls.filter(|url| !url.is_empty()).map(str::to_owned).collect()
+}
+
+pub(super) fn is_plain(url: &str) -> bool {
+    url.starts_with("http://")
+}
+
+/// The same address and port with TLS. Unix sockets are left as they are.
+pub(super) fn https(url: &str) -> String {
+    url.strip_prefix("http://").map_or_else(|| url.to_owned(), |rest| format!("https://{rest}"))
+}
+
+/// A setting's value, without duplicates.
+fn list<'a>(urls: impl IntoIterator<Item = &'a String>) -> Option<String> {
+    let mut distinct: Vec<&str> = Vec::new();
+    for url in urls {
+        if !distinct.contains(&url.as_str()) {
+            distinct.push(url);
+        }
+    }
+    Some(distinct.join(","))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stages(config: &MemberConfig, advertised: &str) -> Stages {
+        Stages::of(config, &[advertised.to_owned()], "https://db1:2380", "a=https://db1:2380").expect("editable")
+    }
+
+    #[test]
+    fn https_is_served_first_and_advertised_last() {
+        let config = MemberConfig::of_environment(
+            "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379,unix://s:0\nETCD_ADVERTISE_CLIENT_URLS=http://db1:2379\n\
+             ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380\n",
+        );
+        let Stages { both, peers, closed } = stages(&config, "http://db1:2379");
+        assert_eq!(both.get("listen-client-urls"), Some("http://0.0.0.0:2379,unix://s:0,https://0.0.0.0:2379"));
+        assert_eq!(both.get("listen-peer-urls"), Some("http://0.0.0.0:2380"));
+        assert_eq!(peers.get("listen-peer-urls"), Some("https://0.0.0.0:2380"));
+        assert_eq!(peers.get("advertise-client-urls"), Some("http://db1:2379"));
+        assert_eq!(closed.get("listen-client-urls"), Some("https://0.0.0.0:2379,unix://s:0"));
+        assert_eq!(closed.get("advertise-client-urls"), Some("https://db1:2379"));
+        assert_eq!(closed.get("initial-cluster"), None);
+    }
+
+    #[test]
+    fn a_side_that_uses_tls_keeps_its_files() {
+        let config =
+            MemberConfig::of_environment("ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379\nETCD_CERT_FILE=/pki/a.crt\n");
+        let Stages { both, peers, closed } = stages(&config, "https://db1:2379");
+        assert_eq!((both.get("cert-file"), both.get("client-cert-auth")), (Some("/pki/a.crt"), None));
+        assert_eq!(peers.get("listen-peer-urls"), Some("https://localhost:2380"));
+        assert!(both.get("peer-cert-file").is_some() && peers == closed);
+    }
+}
