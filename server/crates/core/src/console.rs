@@ -128,6 +128,7 @@ impl Console {
         self.backups.start_console_backup_job(jobs);
         self.keys.start_idle_index_job(jobs);
         self.operations.start_host_task_job(jobs);
+        self.operations.start_renewal_job(jobs);
         self.operations.start_approval_expiry_job(jobs);
         self.start_backup_status_job();
         jobs.every("prune", PRUNE_INTERVAL, &self.context, |context| async move {

@@ -7,6 +7,7 @@ mod host_tasks;
 mod inventory;
 mod reach;
 mod redaction;
+mod renewal;
 mod start;
 
 use crate::{

@@ -382,6 +382,17 @@ pub enum Condition {
         /// The member.
         member: MemberTarget,
     },
+    /// A member serves the certificate that is stored in a file on the lane's host.
+    Serves {
+        /// The cluster.
+        cluster: ClusterTarget,
+        /// The member.
+        member: MemberTarget,
+        /// Checks the peer port instead of the client port. A peer port that the console cannot reach passes.
+        peer: bool,
+        /// Path of the certificate.
+        path: String,
+    },
     /// The others keep quorum while this member is down.
     CanStop {
         /// The cluster.

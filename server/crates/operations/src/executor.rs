@@ -24,6 +24,7 @@ mod jobs;
 mod key_calls;
 mod member_calls;
 mod printed;
+mod served;
 mod snapshot_calls;
 
 /// Takes lines of output as they come: host name, text, and the progress that the line reports.
@@ -317,6 +318,9 @@ impl StepExecutor {
             }
             Condition::NoQuorum { cluster, off } => {
                 return Ok(self.planner.probe_quorum(cluster, off).await.majority.map_or(Ok(()), Err));
+            }
+            Condition::Serves { cluster, member, peer, path } => {
+                return self.serves(place, (cluster, member, *peer), path).await;
             }
             Condition::Leads { cluster, member } => return Ok(self.leads(cluster, member).await),
             Condition::CanStop { cluster, member } => return Ok(self.can_stop(cluster, member).await),

@@ -175,6 +175,9 @@ pub fn condition_words(condition: &Condition) -> String {
         Condition::NoQuorum { cluster, .. } => {
             format!("the {} members of {} have no quorum", cluster.members.len(), cluster.name)
         }
+        Condition::Serves { member, peer, path, .. } => {
+            format!("{} serves {path} to {}", member.name, if *peer { "peers" } else { "clients" })
+        }
         Condition::Leads { member, .. } => format!("{} is the leader", member.name),
         Condition::CanStop { member, .. } => format!("the other members keep quorum while {} is down", member.name),
     }

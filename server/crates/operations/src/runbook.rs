@@ -268,6 +268,12 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
             members::content(login, cluster, member, content, *revision)
         }
         Condition::NoQuorum { cluster, .. } => etcdctl::no_quorum(login, cluster),
+        Condition::Serves { member, peer, path, .. } => {
+            let url = if *peer { &member.peer_url } else { &member.client_url };
+            let script = r#"file=$(openssl x509 -in "$2") &&
+[ "$(openssl s_client -connect "${1#*://}" 2>/dev/null | openssl x509)" = "$file" ]"#;
+            format!("{} </dev/null", remote_words(login, &["sh", "-c", script, "sh", url, path]))
+        }
         Condition::Leads { member, .. } => members::leads(login, member),
         Condition::CanStop { cluster, member } => members::healthy(login, cluster, |m| m.name != member.name),
         Condition::CaughtUp { cluster, member, entries } => members::caught_up(login, cluster, member, *entries),

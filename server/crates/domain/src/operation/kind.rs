@@ -17,7 +17,7 @@ use crate::{
     plan::OperationClass,
     snapshots::{RescueParams, RescueWay, RestoreInPlaceParams, RestoreNewParams, ReturnParams},
     ssh_key::RotateSshKeyParams,
-    tls::TlsParams,
+    tls::{RenewParams, TlsParams},
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -127,7 +127,7 @@ kinds! {
     MoveLeader(MemberParams) = "move_leader", "Transfer leadership", GUARDED;
     PromoteMember(MemberParams) = "promote_member", "Promote a learner", GUARDED;
     RemoveMember(RemoveMemberParams) = "remove_member", "Remove a member", DANGEROUS;
-    RenewCertificates(TlsParams) = "renew_certificates", "Renew certificates", DANGEROUS;
+    RenewCertificates(RenewParams) = "renew_certificates", "Renew certificates", DANGEROUS;
     RepairDrift(RepairParams) = "repair_drift", "Repair the configuration", DANGEROUS;
     ReplaceMember(ReplaceMemberParams) = "replace_member", "Replace a member", DANGEROUS;
     RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", Traits { takes_over: true, ..RESTORE };
