@@ -3,7 +3,6 @@
 //! members have it, so that clusters nobody here installed are judged the same way.
 
 use crate::{
-    etcd_conf,
     ids::{HostId, MemberId},
     plan::DiffLine,
     version::Version,
@@ -19,7 +18,7 @@ pub struct SeenFile {
     pub path: String,
     /// `owner:group mode`; empty if it could not be read.
     pub ownership: String,
-    /// Content, at most 64 KiB.
+    /// Content.
     pub text: String,
     /// The changes that a repair would make; empty if the file has no drift.
     pub diff: Vec<DiffLine>,
@@ -54,7 +53,7 @@ pub struct MemberConfig {
     /// Why the console cannot manage this member's service or files; empty if it can manage both.
     #[serde(default)]
     pub not_here: String,
-    /// etcd.conf, the unit and its drop-in, if they exist.
+    /// The configuration file or environment files, the unit and its drop-ins. The values of private variables are hidden.
     pub files: Vec<SeenFile>,
     /// Settings in the unit that etcd ignores because it is started with `--config-file`.
     pub dead: Vec<String>,
@@ -62,24 +61,16 @@ pub struct MemberConfig {
     pub drift: Vec<Drift>,
 }
 
-/// Settings of `etcd.conf` that each member has for itself. How it found the others at its birth is among them: one that joined
-/// later was told of them.
-pub const OWN: [&str; 14] = [
-    "name",
-    "data-dir",
-    "wal-dir",
-    "initial-cluster",
-    "initial-advertise-peer-urls",
-    "advertise-client-urls",
-    "listen-peer-urls",
-    "listen-client-urls",
-    "listen-client-http-urls",
-    "listen-metrics-urls",
-    "discovery",
-    "discovery-srv",
-    "discovery-config",
-    "discovery-endpoints",
-];
+/// A member's effective settings, by etcd's flag names.
+pub type Settings = BTreeMap<String, String>;
+
+/// Whether members can have different values for a setting. That includes paths, such as certificates that are named after their
+/// host, and the bootstrap method, which differs for a member that joined later.
+fn is_own(name: &str) -> bool {
+    ["name", "initial-cluster", "initial-cluster-state"].contains(&name)
+        || name.starts_with("discovery")
+        || ["-urls", "-dir", "-file"].iter().any(|suffix| name.ends_with(suffix))
+}
 
 /// What a member's own settings have to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,35 +81,27 @@ pub struct Own {
     pub peer_url: String,
     /// Client URL.
     pub client_url: String,
-    /// `name=peer URL` of all members, by commas.
-    pub initial_cluster: String,
+    /// `name=peer URL` of all members, by commas; `None` if the member uses a discovery service.
+    pub initial_cluster: Option<String>,
 }
 
-/// The value that most of `confs` give to each setting that is not a member's own; a setting without a majority is expected to
-/// be nothing.
-pub fn shared(confs: &[&str]) -> BTreeMap<String, String> {
-    let keys: BTreeSet<&str> = confs.iter().flat_map(|conf| etcd_conf::keys(conf)).collect();
-    let mut shared = BTreeMap::new();
-    for key in keys.into_iter().filter(|key| !OWN.contains(key) && *key != "initial-cluster-state") {
-        let mut count: BTreeMap<&str, usize> = BTreeMap::new();
-        for value in confs.iter().filter_map(|conf| etcd_conf::setting(conf, key)) {
-            *count.entry(value).or_default() += 1;
-        }
-        if let Some((value, n)) = count.into_iter().max_by_key(|(_, n)| *n)
-            && 2 * n > confs.len()
-        {
-            shared.insert(key.to_owned(), value.to_owned());
-        }
-    }
-    shared
+/// The value that a majority of `members` have, for each setting that they are expected to share.
+pub fn shared(members: &[&Settings]) -> Settings {
+    let has_majority = |name: &String, value: &String| {
+        2 * members.iter().filter(|member| member.get(name) == Some(value)).count() > members.len()
+    };
+    let all = members.iter().flat_map(|member| member.iter());
+    let common = all.filter(|(name, value)| !is_own(name) && has_majority(name, value));
+    common.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// Where `conf` differs from what this member's has to be: key, what is found, what is expected.
-pub fn differences(conf: &str, own: &Own, shared: &BTreeMap<String, String>) -> Vec<Drift> {
+/// The differences between a member's settings and the expected ones.
+pub fn differences(settings: &Settings, own: &Own, shared: &Settings) -> Vec<Drift> {
     let mut found = Vec::new();
     let mut expect = |key: &str, expected: &str, same: &dyn Fn(&str) -> bool| {
-        let value = etcd_conf::setting(conf, key).unwrap_or_default();
-        if !same(value) {
+        let value = settings.get(key).map_or("", String::as_str);
+        // The result of a shell's command substitution is not known.
+        if !same(value) && !value.contains("$(") {
             found.push(Drift {
                 what: key.to_owned(),
                 found: value.to_owned(),
@@ -129,49 +112,20 @@ pub fn differences(conf: &str, own: &Own, shared: &BTreeMap<String, String>) -> 
     };
     let listed = |text: &str| text.split(',').map(|part| part.trim().to_owned()).collect::<BTreeSet<String>>();
     expect("name", &own.name, &|value| value == own.name);
-    let peers = listed(&own.initial_cluster);
-    let discovered = etcd_conf::is_found_by_discovery(conf);
-    expect("initial-cluster", &own.initial_cluster, &|value| discovered || listed(value) == peers);
+    if let Some(peers) = &own.initial_cluster {
+        expect("initial-cluster", peers, &|value| listed(value) == listed(peers));
+    }
     expect("initial-cluster-state", "existing", &|value| value == "existing");
     expect("initial-advertise-peer-urls", &own.peer_url, &|value| listed(value).contains(&own.peer_url));
     expect("advertise-client-urls", &own.client_url, &|value| listed(value).contains(&own.client_url));
     for (key, wanted) in shared {
         expect(key, wanted, &|value| value == wanted);
     }
-    let extra = etcd_conf::keys(conf);
-    let extra = extra.into_iter().filter(|key| !OWN.contains(key) && *key != "initial-cluster-state");
-    for key in extra.filter(|key| !shared.contains_key(*key)) {
-        let value = etcd_conf::setting(conf, key).unwrap_or_default();
+    for (key, value) in settings.iter().filter(|(key, _)| !is_own(key) && !shared.contains_key(*key)) {
         // Most members do without it: a person decides which of them is right.
-        found.push(Drift { what: key.into(), found: value.into(), expected: String::new(), repairable: false });
+        found.push(Drift { what: key.clone(), found: value.clone(), expected: String::new(), repairable: false });
     }
     found
-}
-
-/// Settings in a unit or a drop-in that etcd ignores beside `--config-file` (etcd's configuration guide: "all command line
-/// flags and environment variables are ignored").
-pub fn dead_settings(unit: &str) -> Vec<String> {
-    if !unit.contains("--config-file") {
-        return Vec::new();
-    }
-    let mut dead = Vec::new();
-    for line in unit.lines().map(str::trim) {
-        if let Some(variables) = line.strip_prefix("Environment=") {
-            let names = variables.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
-            dead.extend(names.filter(|word| word.starts_with("ETCD_")).map(str::to_owned));
-        }
-        if let Some(command) = line.strip_prefix("ExecStart=") {
-            let mut words = command.split_whitespace().skip(1);
-            while let Some(word) = words.next() {
-                match word {
-                    "--config-file" => drop(words.next()),
-                    word if word.starts_with("--") && !word.starts_with("--config-file=") => dead.push(word.to_owned()),
-                    _ => {}
-                }
-            }
-        }
-    }
-    dead
 }
 
 /// The difference of versions, if there is one.
@@ -193,24 +147,26 @@ mod tests {
             name: "lab1".into(),
             peer_url: "http://10.0.0.1:2380".into(),
             client_url: "http://10.0.0.1:2379".into(),
-            initial_cluster: "lab1=http://10.0.0.1:2380,lab2=http://10.0.0.2:2380".into(),
+            initial_cluster: Some("lab1=http://10.0.0.1:2380,lab2=http://10.0.0.2:2380".into()),
         }
     }
 
-    fn conf(quota: &str, more: &str) -> String {
-        format!(
-            "name: 'lab1'\ninitial-cluster-state: 'existing'\n\
-             initial-cluster: 'lab2=http://10.0.0.2:2380,lab1=http://10.0.0.1:2380'\n\
-             initial-advertise-peer-urls: 'http://10.0.0.1:2380'\nadvertise-client-urls: 'http://10.0.0.1:2379'\n\
-             quota-backend-bytes: {quota}\n{more}"
-        )
+    fn settings(more: &[(&str, &str)]) -> Settings {
+        let usual = [
+            ("name", "lab1"),
+            ("initial-cluster-state", "existing"),
+            ("initial-cluster", "lab2=http://10.0.0.2:2380,lab1=http://10.0.0.1:2380"),
+            ("initial-advertise-peer-urls", "http://10.0.0.1:2380"),
+            ("advertise-client-urls", "http://10.0.0.1:2379"),
+            ("quota-backend-bytes", "5"),
+        ];
+        usual.iter().chain(more).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
     #[test]
     fn what_most_have_is_expected_and_the_order_of_peers_is_nothing() {
-        let (a, b) = (conf("2147483648", ""), conf("1", "log-level: debug\n"));
+        let (a, b) = (settings(&[]), settings(&[("quota-backend-bytes", "1"), ("log-level", "debug")]));
         let shared = shared(&[&a, &a, &b]);
-        assert_eq!(shared.get("quota-backend-bytes").map(String::as_str), Some("2147483648"));
         assert_eq!(differences(&a, &own(), &shared), []);
         let drift = differences(&b, &own(), &shared);
         let whats: Vec<(&str, bool)> = drift.iter().map(|d| (d.what.as_str(), d.repairable)).collect();
@@ -219,23 +175,17 @@ mod tests {
 
     #[test]
     fn a_member_that_expects_others_or_would_bootstrap_is_found() {
-        let old = conf("5", "").replace("'existing'", "'new'").replace("lab2=http://10.0.0.2:2380,", "");
+        let old = settings(&[("initial-cluster-state", "new"), ("initial-cluster", "lab1=http://10.0.0.1:2380")]);
         let whats: Vec<String> = differences(&old, &own(), &BTreeMap::new()).into_iter().map(|d| d.what).collect();
         assert_eq!(whats, ["initial-cluster", "initial-cluster-state", "quota-backend-bytes"]);
     }
 
     #[test]
-    fn a_member_that_joined_later_need_not_be_found_by_discovery() {
-        let (first, later) = (conf("5", "discovery-srv: example.net\n"), conf("5", "discovery-srv: null\n"));
+    fn paths_and_the_bootstrap_method_can_differ() {
+        let first = settings(&[("discovery-srv", "example.net"), ("cert-file", "/etc/ssl/lab1.pem")]);
+        let later = settings(&[("cert-file", "/etc/ssl/lab3.pem"), ("wal-dir", "/wal")]);
         let shared = shared(&[&first, &first, &later]);
         assert_eq!(differences(&later, &own(), &shared), []);
         assert_eq!(differences(&first, &own(), &shared), []);
-    }
-
-    #[test]
-    fn settings_beside_a_config_file_are_dead() {
-        let unit = "Environment=\"ETCD_NAME=x\" HOME=/\nExecStart=/usr/bin/etcd --config-file /etc/etcd/etcd.conf --quota-backend-bytes=5\n";
-        assert_eq!(dead_settings(unit), ["ETCD_NAME=x", "--quota-backend-bytes=5"]);
-        assert!(dead_settings("ExecStart=/usr/bin/etcd --name x\n").is_empty(), "without a file they count");
     }
 }

@@ -1,10 +1,5 @@
-//! The guide's `/etc/etcd/etcd.conf` and systemd files as text. Invariant: rendering is a pure function of its
-//! input, keeps the guide's keys and order first, and quotes every string; reading foreign files is elsewhere
-//! (`remote::config`, with a YAML library, which stays out of wasm).
-
-mod edit;
-
-pub use edit::{discovery, is_found_by_discovery, keys, raw, setting, with_settings};
+//! The files of the layout that the console installs: `/etc/etcd/etcd.conf`, the unit and its drop-in. Existing files are read
+//! and edited by `operations::config`, whose YAML library stays out of WebAssembly.
 
 /// The path of the configuration (guide).
 pub const CONF_PATH: &str = "/etc/etcd/etcd.conf";
@@ -81,8 +76,6 @@ pub enum Setting {
     Number(u64),
     /// Text.
     Text(String),
-    /// As it stands in another file: quoted, a number, a word or `true`, whatever etcd wants there.
-    Raw(String),
 }
 
 impl EtcdConf {
@@ -112,7 +105,6 @@ impl EtcdConf {
             match value {
                 Setting::Number(n) => out.push_str(&format!("{key}: {n}\n")),
                 Setting::Text(text) => out.push_str(&format!("{key}: {}\n", quoted(text))),
-                Setting::Raw(raw) => out.push_str(&format!("{key}: {raw}\n")),
             }
         }
         out

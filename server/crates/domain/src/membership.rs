@@ -7,7 +7,6 @@ mod urls;
 pub use urls::{UpdateUrlsParams, listen_urls, own_listen_urls};
 
 use crate::{
-    etcd_conf::{Setting, setting},
     ids::{ClusterId, HostId, MemberId},
     install::{BinarySource, InstallMember, check_download_url, check_members, check_times, in_range},
     names,
@@ -15,6 +14,7 @@ use crate::{
     wide::Wide,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// Parameters of `add_member`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,9 +25,11 @@ pub struct AddMemberParams {
     pub cluster: ClusterId,
     /// The new members, added one at a time in this order.
     pub members: Vec<InstallMember>,
-    /// Source of the binaries.
-    #[serde(default)]
-    pub source: BinarySource,
+    /// Source of the binaries. If omitted: the package if the other members use it and the host offers that version, otherwise
+    /// binaries of that version already on the host, otherwise a download.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub source: Option<BinarySource>,
     /// Base download URL; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
@@ -83,9 +85,11 @@ pub struct ReplaceMemberParams {
     pub member: MemberId,
     /// The host and name of the new member.
     pub replacement: InstallMember,
-    /// Source of the binaries.
-    #[serde(default)]
-    pub source: BinarySource,
+    /// Source of the binaries. If omitted: the package if the other members use it and the host offers that version, otherwise
+    /// binaries of that version already on the host, otherwise a download.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub source: Option<BinarySource>,
     /// Base download URL; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
@@ -173,14 +177,14 @@ impl ClusterSettings {
         errors
     }
 
-    /// Checks heartbeat and election timeout where only one of them changes: the other stays as `conf`, the member's etcd.conf, has it,
+    /// Checks heartbeat and election timeout where only one of them changes: the other keeps its value in `current`,
     /// and etcd judges the pair.
     ///
     /// # Errors
     /// The member would not start again; at the field that changes.
-    pub fn check_times_of(&self, member: &str, conf: &str) -> Result<(), FieldError> {
+    pub fn check_times_of(&self, member: &str, current: &BTreeMap<String, String>) -> Result<(), FieldError> {
         // Or else etcd's own default.
-        let kept = |key: &str, usual: u32| setting(conf, key).and_then(|value| value.parse().ok()).unwrap_or(usual);
+        let kept = |key: &str, usual: u32| current.get(key).and_then(|value| value.parse().ok()).unwrap_or(usual);
         let heartbeat = self.heartbeat_millis.unwrap_or_else(|| kept("heartbeat-interval", 100));
         let election = self.election_millis.unwrap_or_else(|| kept("election-timeout", 1000));
         let (field, least_or_most, keeps) = match (self.heartbeat_millis, self.election_millis) {
@@ -199,10 +203,10 @@ impl ClusterSettings {
         })
     }
 
-    /// As `etcd.conf` has them.
-    pub fn lines(&self) -> Vec<(&'static str, Setting)> {
-        let number = |key, value: Option<u64>| value.map(|n| (key, Setting::Number(n)));
-        let text = |key, value: Option<&str>| value.map(|t| (key, Setting::Text(t.to_owned())));
+    /// The settings to change, by etcd's flag names.
+    pub fn flags(&self) -> Vec<(&'static str, String)> {
+        let number = |key, value: Option<u64>| value.map(|n| (key, n.to_string()));
+        let text = |key, value: Option<&str>| value.map(|t| (key, t.to_owned()));
         // Off is a retention of 0 whatever the mode.
         let hours = self.auto_compaction_hours.map(|h| if h == 0 { "0".to_owned() } else { format!("{h}h") });
         [
@@ -291,7 +295,7 @@ impl AddMemberParams {
         Self {
             cluster,
             members: hosts.into_iter().map(member).collect(),
-            source: BinarySource::default(),
+            source: None,
             download_url: String::new(),
             leave_as_learner: false,
             restart_others: false,
@@ -328,7 +332,7 @@ mod tests {
         let right =
             ClusterSettings { auto_compaction_hours: Some(0), snapshot_count: Some(5000), ..Default::default() };
         assert_eq!(right.validate(), []);
-        let keys: Vec<&str> = right.lines().into_iter().map(|(key, _)| key).collect();
+        let keys: Vec<&str> = right.flags().into_iter().map(|(key, _)| key).collect();
         assert_eq!(keys, ["auto-compaction-mode", "auto-compaction-retention", "snapshot-count"]);
     }
 
@@ -341,15 +345,17 @@ mod tests {
         };
         let both = |heartbeat, election| times(Some(heartbeat), Some(election)).validate().len();
         assert_eq!((both(500, 2499), both(500, 2500), both(10, 50_001)), (1, 0, 1));
-        let field =
-            |settings: &ClusterSettings, conf: &str| settings.check_times_of("lab1", conf).err().map(|e| e.field);
+        let field = |settings: &ClusterSettings, current: &[(&str, &str)]| {
+            let current = current.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+            settings.check_times_of("lab1", &current).err().map(|e| e.field)
+        };
         let (beat, timeout) = (Some("heartbeat_millis".to_owned()), Some("election_millis".to_owned()));
         // What the file does not say is 100 and 1000.
-        assert_eq!((field(&times(None, Some(499)), ""), field(&times(None, Some(500)), "")), (timeout.clone(), None));
-        assert_eq!((field(&times(Some(201), None), ""), field(&times(Some(200), None), "")), (beat, None));
-        let slow = "heartbeat-interval: 500\nelection-timeout: 5000\n";
+        assert_eq!((field(&times(None, Some(499)), &[]), field(&times(None, Some(500)), &[])), (timeout.clone(), None));
+        assert_eq!((field(&times(Some(201), None), &[]), field(&times(Some(200), None), &[])), (beat, None));
+        let slow = &[("heartbeat-interval", "500"), ("election-timeout", "5000")];
         assert_eq!((field(&times(None, Some(2000)), slow), field(&times(Some(1000), None), slow)), (timeout, None));
-        assert_eq!(field(&times(Some(1000), Some(5000)), ""), None, "both change");
+        assert_eq!(field(&times(Some(1000), Some(5000)), &[]), None, "both change");
     }
 
     #[test]

@@ -2,68 +2,67 @@
 //! expected is `domain::config`'s to say, mending it is the kind `repair_drift`'s.
 
 use crate::{
+    config::{Change, ConfigFile, FileRole, MemberConfig},
     context::Planner,
     error::PlanError,
     membership::{PlanningContext, Seat, initial_cluster},
     render,
+    steps::{accounts, files::Ownership},
 };
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId,
-    config::{self, Drift, MemberConfig, Own, SeenFile},
-    etcd_conf,
-    etcd_conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, LOCAL_UNIT_PATH, Setting, UNIT, UNIT_PATH, with_settings},
-    host::HostFacts,
+    config::{self, Drift, MemberConfig as MemberReport, Own, SeenFile, Settings},
+    etcd_conf::{DROP_IN, DROP_IN_PATH, UNIT},
     version::Version,
 };
 use quorate_remote::{Command, Host, facts};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-/// What was read of one member's host.
+/// The state of the etcd service on a member's host.
 pub(crate) struct Found {
-    /// What is known of the host; none when it was not reached.
-    pub facts: Option<HostFacts>,
-    /// `owner:group mode` of the files that are there, by path.
-    pub ownership: BTreeMap<String, String>,
-    /// The unit, where it is another than the guide's.
-    pub foreign: Option<ForeignUnit>,
-    /// Why nothing was read; empty when it was.
-    pub problem: String,
+    /// Whether the unit starts at boot.
+    pub enabled: bool,
+    /// The version of the binary.
+    pub version: Option<Version>,
+    /// The files that the console installed. Empty in an adopted cluster, whose unit can have any content.
+    pub installed: Vec<Installed>,
 }
 
-/// A unit that somebody else wrote: there is nothing that it has to be.
-pub(crate) struct ForeignUnit {
-    /// As `systemctl cat` prints it, drop-ins too.
-    pub text: String,
-    /// Whether it starts at boot.
-    pub enabled: bool,
+/// A systemd file that the console installed.
+pub(crate) struct Installed {
+    /// `unit` or `drop-in`.
+    pub what: &'static str,
+    /// Its path.
+    pub path: &'static str,
+    /// The content that it was installed with.
+    pub expected: &'static str,
+    /// Its content now; `None` if it is missing.
+    pub text: Option<String>,
 }
 
 /// A cluster's members with what lies on their hosts, and what all of them should share.
 pub(crate) struct Inspection {
     /// The cluster.
     pub scene: PlanningContext,
-    /// In the order of the scene's seats.
-    pub found: Vec<Found>,
-    shared: BTreeMap<String, String>,
+    /// In the order of the scene's seats. The error says why a host was not read.
+    pub found: Vec<Result<Found, String>>,
+    shared: Settings,
     initial_cluster: String,
     version: Version,
 }
-
-/// Owner and mode that the guide gives.
-const CONF_OWNERSHIP: &str = "etcd:etcd 644";
 
 impl Planner {
     /// The configuration of every member, and where it differs from what is expected.
     ///
     /// # Errors
     /// No such cluster, or the store failed. A host that is not reached says so in its place.
-    pub async fn configurations(&self, cluster: &ClusterId) -> Result<Vec<MemberConfig>, PlanError> {
+    pub async fn configurations(&self, cluster: &ClusterId) -> Result<Vec<MemberReport>, PlanError> {
         let inspection = Inspection::look(self, cluster).await?;
         if let Err(why) = &inspection.scene.seen {
             return Err(PlanError::field("cluster", why));
         }
-        let mut members: Vec<MemberConfig> = (0..inspection.scene.seats.len()).map(|i| inspection.member(i)).collect();
+        let mut members: Vec<MemberReport> = (0..inspection.scene.seats.len()).map(|i| inspection.member(i)).collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(members)
     }
@@ -81,192 +80,150 @@ impl Inspection {
     }
 
     /// Of what was read.
-    pub fn of(scene: PlanningContext, found: Vec<Found>) -> Self {
-        let confs: Vec<&str> = scene.seats.iter().filter_map(|seat| seat.conf.as_deref()).collect();
-        let shared = config::shared(&confs);
+    pub fn of(scene: PlanningContext, found: Vec<Result<Found, String>>) -> Self {
+        let configs = scene.seats.iter().filter_map(|seat| seat.config.as_ref().ok());
+        let shared = config::shared(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
         let (initial_cluster, version) = (initial_cluster(&scene, &[], &[]), scene.version());
         Self { scene, found, shared, initial_cluster, version }
     }
 
-    fn own(&self, seat: &Seat) -> Own {
+    /// The settings that differ. One is repairable if the expected value can be written in this member's layout.
+    fn differences(&self, seat: &Seat, config: &MemberConfig) -> Vec<Drift> {
         let member = seat.member();
-        Own {
+        let own = Own {
             name: member.name,
             peer_url: member.peer_url,
             client_url: member.client_url,
-            initial_cluster: self.initial_cluster.clone(),
+            initial_cluster: config.discovery().is_empty().then(|| self.initial_cluster.clone()),
+        };
+        let mut drift = config::differences(config.settings(), &own, &self.shared);
+        for d in &mut drift {
+            d.repairable = d.repairable && config.with(&[(d.what.as_str(), Some(d.expected.clone()))]).is_ok();
         }
+        drift
     }
 
-    /// What a repair makes of a member's etcd.conf; none when it is as expected or not there.
+    /// The owner and mode that the main file must have. An adopted cluster keeps its own.
+    fn ownership(&self, config: &MemberConfig) -> Ownership {
+        let main = config.main_file();
+        let installed = !self.scene.record.adopted && main.role == FileRole::Yaml;
+        if installed { accounts::own(0o644) } else { main.ownership.clone() }
+    }
+
+    /// A member's configuration after a repair.
     ///
     /// # Errors
-    /// The file is not understood, in words.
-    pub fn repaired(&self, i: usize) -> Result<Option<String>, String> {
-        let seat = &self.scene.seats[i];
-        let Some(conf) = &seat.conf else { return Ok(None) };
-        let drift = config::differences(conf, &self.own(seat), &self.shared);
-        let settings: Vec<(&str, Setting)> = drift
-            .iter()
-            .filter(|d| d.repairable)
-            .filter_map(|d| Some((d.what.as_str(), self.wanted(&d.what, &d.expected)?)))
-            .collect();
-        if settings.is_empty() {
-            return Ok(None);
-        }
-        with_settings(conf, &settings).map(Some)
+    /// As [`MemberConfig::with`].
+    pub fn repaired(&self, seat: &Seat, config: &MemberConfig) -> Result<MemberConfig, String> {
+        let drift = self.differences(seat, config);
+        let repairable = drift.iter().filter(|d| d.repairable);
+        let changes: Vec<Change> = repairable.map(|d| (d.what.as_str(), Some(d.expected.clone()))).collect();
+        Ok(config.with(&changes)?.with_main_ownership(&self.ownership(config)))
     }
 
-    /// What is to stand there. A setting that most members share is written as one of them writes it, because etcd takes no
-    /// text for a number or a word; none for a structure, which a person has to mend.
-    fn wanted(&self, key: &str, expected: &str) -> Option<Setting> {
-        if !self.shared.contains_key(key) {
-            return Some(Setting::Text(expected.to_owned()));
-        }
-        let mut confs = self.scene.seats.iter().filter_map(|seat| seat.conf.as_deref());
-        let of_another = confs.find(|conf| etcd_conf::setting(conf, key) == Some(expected))?;
-        etcd_conf::raw(of_another, key).map(|raw| Setting::Raw(raw.to_owned()))
-    }
-
-    /// One member's side, as people see it.
-    pub fn member(&self, i: usize) -> MemberConfig {
+    /// The report about one member.
+    pub fn member(&self, i: usize) -> MemberReport {
         let (seat, found) = (&self.scene.seats[i], &self.found[i]);
-        let mut config = MemberConfig {
+        let config = seat.config.as_ref().ok();
+        let layout = seat.layout();
+        MemberReport {
             id: seat.listed.id,
             name: seat.name(),
             host: seat.host.as_ref().map(|host| host.id.clone()),
-            problem: found.problem.clone(),
-            not_here: seat.layout().not_here,
-            files: Vec::new(),
-            dead: Vec::new(),
-            drift: Vec::new(),
-        };
-        let Some(facts) = &found.facts else { return config };
-        let layout = seat.layout();
-        let etcd = &facts.etcd;
-        let (unit_path, unit) = etcd.unit_file();
-        let mut wanted = vec![(layout.conf.as_str(), seat.conf.as_deref(), self.repaired(i).ok().flatten())];
-        match &found.foreign {
-            Some(unit) => wanted.push((layout.unit.as_str(), Some(unit.text.as_str()), None)),
-            None => wanted.extend([
-                (unit_path, unit, differs(unit, UNIT)),
-                (DROP_IN_PATH, etcd.drop_in.as_deref(), differs(etcd.drop_in.as_deref(), DROP_IN)),
-            ]),
+            problem: found.as_ref().err().cloned().unwrap_or_default(),
+            not_here: layout.steerable().err().unwrap_or_default(),
+            files: config.zip(found.as_ref().ok()).map_or_else(Vec::new, |(c, found)| self.files(seat, c, found)),
+            dead: config.map_or_else(Vec::new, |config| config.ignored().to_vec()),
+            drift: match found {
+                Ok(found) if layout.steerable().is_ok() => self.drift(seat, found),
+                _ => Vec::new(),
+            },
         }
-        for (path, text, after) in wanted {
-            let Some(text) = text else { continue };
-            config.files.push(SeenFile {
-                path: path.into(),
-                ownership: found.ownership.get(path).cloned().unwrap_or_default(),
-                text: text.to_owned(),
-                diff: after.map_or_else(Vec::new, |after| render::diff(text, &after)),
-            });
-            config.dead.extend(config::dead_settings(text));
-        }
-        config.drift = self.drift(seat, facts, found);
-        config
     }
 
-    fn drift(&self, seat: &Seat, facts: &HostFacts, found: &Found) -> Vec<Drift> {
-        let mut drift = match &seat.conf {
-            Some(conf) => config::differences(conf, &self.own(seat), &self.shared),
-            None if seat.layout().conf.is_empty() => Vec::new(),
-            None => vec![missing(&seat.layout().conf)],
+    /// The main file first, each with the changes that a repair would make.
+    fn files(&self, seat: &Seat, config: &MemberConfig, found: &Found) -> Vec<SeenFile> {
+        let repaired = self.repaired(seat, config).unwrap_or_else(|_| config.clone());
+        let seen = |file: &ConfigFile| {
+            let before = config.files().iter().find(|before| before.path == file.path);
+            let text = before.map_or_else(String::new, |before| config.public_text(before));
+            let installed = found.installed.iter().find(|installed| installed.path == file.path);
+            let after = installed.map_or_else(|| repaired.public_text(file), |installed| installed.expected.into());
+            SeenFile {
+                path: file.path.clone(),
+                ownership: describe(&before.unwrap_or(file).ownership),
+                diff: if after == text { Vec::new() } else { render::diff(&text, &after) },
+                text,
+            }
         };
-        for d in &mut drift {
-            d.repairable &= seat.conf.is_none() || self.wanted(&d.what, &d.expected).is_some();
-        }
-        let plain = |what: &str, found: &str, expected: &str| Drift {
+        let mut files: Vec<SeenFile> = repaired.files().iter().map(seen).collect();
+        files.sort_by_key(|file| file.path != config.main_file().path);
+        files
+    }
+
+    fn drift(&self, seat: &Seat, found: &Found) -> Vec<Drift> {
+        let item = |what: &str, found: &str, expected: &str, repairable: bool| Drift {
             what: what.into(),
             found: found.into(),
             expected: expected.into(),
-            repairable: true,
+            repairable,
         };
-        if let Some(unit) = &found.foreign {
-            drift.extend((!unit.enabled).then(|| plain("enabled", "no", "starts at boot")));
-            // Its binary may lie where nobody looked.
-            let version = facts.etcd.binary_version;
-            drift.extend(version.and_then(|version| config::version_drift(Some(version), self.version)));
-            return drift;
+        let mut drift = match &seat.config {
+            Ok(config) => self.differences(seat, config),
+            Err(why) => vec![item("file", why, "a readable configuration", false)],
+        };
+        for file in &found.installed {
+            drift.extend(match &file.text {
+                None => Some(item(file.what, "", file.path, true)),
+                Some(text) => {
+                    (text != file.expected).then(|| item(file.what, "modified content", "default content", true))
+                }
+            });
         }
-        let etcd = &facts.etcd;
-        let file = |what: &str, text: Option<&str>, wanted: &str, path: &str| match text {
-            None => Some(Drift { what: what.into(), ..missing(path) }),
-            Some(text) if text != wanted => Some(Drift {
-                what: what.into(),
-                found: "modified content".into(),
-                expected: "default content".into(),
-                repairable: true,
-            }),
-            Some(_) => None,
-        };
-        let (unit_path, unit) = etcd.unit_file();
-        drift.extend(file("unit", unit, UNIT, unit_path));
-        drift.extend(file("drop-in", etcd.drop_in.as_deref(), DROP_IN, DROP_IN_PATH));
-        let ownership = found.ownership.get(CONF_PATH).map(String::as_str);
-        drift.extend(ownership.filter(|o| *o != CONF_OWNERSHIP).map(|o| plain("owner", o, CONF_OWNERSHIP)));
-        drift.extend((!etcd.unit_enabled).then(|| plain("enabled", "no", "starts at boot")));
-        drift.extend(config::version_drift(etcd.binary_version, self.version));
+        if let Ok(config) = &seat.config {
+            let (owner, expected) = (describe(&config.main_file().ownership), describe(&self.ownership(config)));
+            drift.extend((owner != expected).then(|| item("owner", &owner, &expected, true)));
+            let conflict = |name: &String| item(name, "both a flag and a variable", "only one of them", false);
+            drift.extend(config.conflicts().iter().map(conflict));
+        }
+        drift.extend((!found.enabled).then(|| item("enabled", "no", "starts at boot", true)));
+        // Without a configuration, the path of an adopted member's binary is unknown.
+        if seat.config.is_ok() || !self.scene.record.adopted {
+            drift.extend(config::version_drift(found.version, self.version));
+        }
         drift
     }
 }
 
-fn missing(path: &str) -> Drift {
-    Drift {
-        what: "file".into(),
-        found: String::new(),
-        expected: path.into(),
-        repairable: [UNIT_PATH, LOCAL_UNIT_PATH, DROP_IN_PATH].contains(&path),
-    }
+fn describe(Ownership { owner, group, mode }: &Ownership) -> String {
+    format!("{owner}:{group} {mode:o}")
 }
 
-fn differs(text: Option<&str>, wanted: &str) -> Option<String> {
-    (text? != wanted).then(|| wanted.to_owned())
-}
-
-async fn read(planner: &Planner, scene: &PlanningContext, seat: &Seat) -> Found {
+async fn read(planner: &Planner, scene: &PlanningContext, seat: &Seat) -> Result<Found, String> {
     let Some(host) = &seat.connection else {
-        let problem = seat.reached.clone().err().unwrap_or_else(|| "host unreachable".into());
-        return Found { facts: None, ownership: BTreeMap::new(), foreign: None, problem };
+        return Err(seat.reached.clone().err().unwrap_or_else(|| "host unreachable".into()));
     };
+    if scene.record.adopted {
+        return read_adopted(host, seat).await;
+    }
     let known = seat.record.as_ref().map(|r| r.data_dir.as_str()).filter(|dir| !dir.is_empty());
-    let data_dir = known.unwrap_or("/var/lib/etcd");
-    let layout = seat.layout();
     let (client, peer) = scene.ports();
-    match facts::gather(host, data_dir, &[client, peer], planner.inventory.now()).await {
-        Ok(facts) => {
-            let foreign = if scene.record.adopted { Some(foreign(host, &layout.unit).await) } else { None };
-            Found {
-                facts: Some(facts),
-                ownership: ownership(host, &layout.conf).await,
-                foreign,
-                problem: String::new(),
-            }
-        }
-        Err(error) => Found { facts: None, ownership: BTreeMap::new(), foreign: None, problem: error.to_string() },
-    }
+    let facts = facts::gather(host, known.unwrap_or("/var/lib/etcd"), &[client, peer], planner.inventory.now()).await;
+    let etcd = facts.map_err(|error| error.to_string())?.etcd;
+    let (path, unit) = etcd.unit_file();
+    let installed = vec![
+        Installed { what: "unit", path, expected: UNIT, text: unit.map(str::to_owned) },
+        Installed { what: "drop-in", path: DROP_IN_PATH, expected: DROP_IN, text: etcd.drop_in.clone() },
+    ];
+    Ok(Found { enabled: etcd.unit_enabled, version: etcd.binary_version, installed })
 }
 
-/// What systemd says of a unit that somebody else wrote; nothing where it does not answer, or there is none.
-async fn foreign(host: &Host, unit: &str) -> ForeignUnit {
-    let ask = async |verb: &str| {
-        let command = Command::new(["systemctl", verb, "--", unit]).deadline(Duration::from_secs(10)).cap(64 << 10);
-        host.run(command).await.map(|output| output.text().into_owned()).unwrap_or_default()
-    };
-    if unit.is_empty() {
-        return ForeignUnit { text: String::new(), enabled: true };
-    }
-    ForeignUnit { text: ask("cat").await, enabled: !ask("is-enabled").await.starts_with("disabled") }
-}
-
-async fn ownership(host: &Host, conf: &str) -> BTreeMap<String, String> {
-    let conf = if conf.is_empty() { CONF_PATH } else { conf };
-    let format = "--format=%n|%U:%G %a";
-    let stat = ["stat", "--dereference", format, "--", conf, UNIT_PATH, LOCAL_UNIT_PATH, DROP_IN_PATH];
-    // A file that is not there makes stat fail, and the others are told all the same.
-    let Ok(output) = host.run(Command::new(stat).root().deadline(Duration::from_secs(10))).await else {
-        return BTreeMap::new();
-    };
+async fn read_adopted(host: &Host, seat: &Seat) -> Result<Found, String> {
+    let binary = seat.config.as_ref().map_or("true", |config| config.binary.as_str());
+    let script = r#"[ -z "$1" ] || systemctl is-enabled -- "$1"; "$2" --version"#;
+    let command = Command::script(script, &[&seat.layout().unit, binary]).root().deadline(Duration::from_secs(10));
+    let output = host.run(command).await.map_err(|error| error.to_string())?;
     let text = output.text();
-    text.lines().filter_map(|l| l.split_once('|')).map(|(path, who)| (path.to_owned(), who.to_owned())).collect()
+    let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok());
+    Ok(Found { enabled: !text.starts_with("disabled"), version, installed: Vec::new() })
 }

@@ -5,7 +5,6 @@
 
 mod alarms;
 mod conf;
-mod found_conf;
 mod hosts;
 pub(crate) mod join;
 #[cfg(test)]
@@ -14,8 +13,7 @@ mod scene;
 
 pub(crate) use alarms::{agreement_step, let_through, only_alarms};
 pub(crate) use conf::{as_existing, endpoints, initial_cluster, set, update_others, write};
-pub(crate) use found_conf::{FoundConf, conf_of, kept_conf};
-pub(crate) use hosts::{host_of, only_local};
+pub(crate) use hosts::{addresses_of, has_address, host_of, only_local};
 pub(crate) use scene::{PlanningContext, Seat, record, ruling};
 
 use crate::{

@@ -1,7 +1,8 @@
-//! Changes settings that all members share, once: written into every etcd.conf, then members restart one at a time, because etcd
+//! Changes settings that all members share, once: written on every host, then members restart one at a time, because etcd
 //! reads them at its start only.
 
 use crate::{
+    config::Change,
     context::Planner,
     effect::ClusterUpdate,
     error::PlanError,
@@ -28,12 +29,12 @@ pub(super) async fn plan(planner: &Planner, mut params: SettingsParams) -> Resul
 }
 
 fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, PlanError> {
-    for (seat, conf) in scene.seats.iter().filter_map(|seat| Some((seat, seat.conf.as_deref()?))) {
-        let checked = params.settings.check_times_of(&seat.name(), conf);
+    for (seat, config) in scene.seats.iter().filter_map(|seat| Some((seat, seat.config.as_ref().ok()?))) {
+        let checked = params.settings.check_times_of(&seat.name(), config.settings());
         checked.map_err(|error| PlanError::Invalid(vec![error]))?;
     }
-    let lines = params.settings.lines();
-    let what: Vec<&str> = lines.iter().map(|(key, _)| *key).collect();
+    let changes: Vec<Change> = params.settings.flags().into_iter().map(|(name, value)| (name, Some(value))).collect();
+    let what: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
     let title = format!("{}: change {}", scene.record.name, what.join(", "));
     let mut plan = super::done(KIND, scene, title, params)?;
     let full = params.settings.quota.is_some_and(|quota| quota.0 > scene.record.quota.0)
@@ -46,7 +47,7 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
     let (target, down, outage) = (scene.target(), scene.down(), membership::restart_is_an_outage(scene, 0));
     let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
     for seat in scene.leader_last(|_| true) {
-        match membership::set(seat, &lines, "write_settings", &params.token) {
+        match membership::set(seat, &changes, "write_settings", &params.token) {
             Ok(None) => {}
             Ok(Some(lane)) => {
                 restarts.push(membership::restart_step(&target, &down, seat, lane.place.clone(), outage));
@@ -60,7 +61,7 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
             }
         }
     }
-    plan.steps.push(Step::of("write_settings", "Write the settings to etcd.conf on every member", lanes));
+    plan.steps.push(Step::of("write_settings", "Write the settings on every member", lanes));
     plan.steps.extend(restarts);
     if let Some(quota) = params.settings.quota {
         let note = ClusterUpdate::quota;
@@ -121,9 +122,7 @@ pub(crate) mod tests {
         let settings = ClusterSettings { election_millis: Some(2000), ..ClusterSettings::default() };
         let params = SettingsParams { cluster: scene.record.id.clone(), settings, token: "20261125-ab12cd34".into() };
         assert!(compose(&scene, &params).expect("a plan").startable());
-        if let Some(conf) = &mut scene.seats[1].conf {
-            conf.push_str("heartbeat-interval: 500\n");
-        }
+        sample::append(&mut scene.seats[1], "heartbeat-interval: 500\n");
         let Err(PlanError::Invalid(errors)) = compose(&scene, &params) else { panic!("it is planned") };
         let told = (errors[0].field.as_str(), errors[0].message.contains("lab2 has a heartbeat interval of 500 ms"));
         assert_eq!(told, ("election_millis", true), "{errors:?}");

@@ -8,10 +8,9 @@ use crate::{
     error::PlanError,
     membership::{self, Seat},
     plan::{Lane, Plan, Step},
-    steps::{Part, accounts, begun, files, files::Ownership, service},
+    steps::{Part, begun, files, files::Ownership, service},
 };
 use quorate_domain::{
-    etcd_conf::{DROP_IN, DROP_IN_PATH, UNIT},
     membership::RepairParams,
     operation::OperationKind,
     plan::{Check, Verdict},
@@ -63,36 +62,25 @@ fn compose(inspection: &Inspection, params: &RepairParams) -> Result<Plan, PlanE
 }
 
 fn lane(inspection: &Inspection, i: usize, seat: &Seat, token: &str) -> Result<Option<Lane>, String> {
-    let config = inspection.member(i);
-    if !config.problem.is_empty() {
-        return Err(config.problem);
-    }
-    let drifts = |what: &str| config.drift.iter().any(|d| d.what == what && d.repairable);
-    let facts = inspection.found[i].facts.as_ref().ok_or("host unreachable")?;
-    let root = Ownership::new("root", "root", 0o644);
-    let mut part = Part::default();
-    // A file whose owner alone drifted is written as it is.
-    let as_it_is = || seat.conf.clone().filter(|_| drifts("owner"));
-    if let Some(after) = inspection.repaired(i)?.or_else(as_it_is) {
-        // One that is as the guide wants it is written so; any other keeps its owner.
-        let guides = accounts::own(0o644);
-        let who = if inspection.scene.record.adopted { &seat.conf_ownership } else { &guides };
-        part = part.then(files::put(&seat.conf_path, who, &after, seat.conf.as_deref(), token));
-    }
+    let found = inspection.found[i].as_ref()?;
+    seat.reached.clone()?;
+    let mut part = match &seat.config {
+        Ok(config) => inspection.repaired(seat, config)?.write(config, token),
+        Err(_) => Part::default(),
+    };
     let mut unit = Part::default();
-    if drifts("unit") {
-        let (path, before) = facts.etcd.unit_file();
-        unit = unit.then(files::put(path, &root, UNIT, before, token));
-    }
-    if drifts("drop-in") {
-        let dir = DROP_IN_PATH.rsplit_once('/').map_or("/", |(dir, _)| dir);
-        unit = unit.then(Part::run(Run::new(["install", "-d", "-m", "0755", dir])));
-        unit = unit.then(files::put(DROP_IN_PATH, &root, DROP_IN, facts.etcd.drop_in.as_deref(), token));
+    for file in found.installed.iter().filter(|file| file.text.as_deref() != Some(file.expected)) {
+        if file.what == "drop-in" {
+            let dir = file.path.rsplit_once('/').map_or("/", |(dir, _)| dir);
+            unit = unit.then(Part::run(Run::new(["install", "-d", "-m", "0755", dir])));
+        }
+        let root = Ownership::new("root", "root", 0o644);
+        unit = unit.then(files::put(file.path, &root, file.expected, file.text.as_deref(), token));
     }
     if unit != Part::default() {
         part = part.then(service::reload_around(unit));
     }
-    if drifts("enabled") {
+    if !found.enabled {
         let name = seat.layout().unit;
         let enable = crate::effect::Action::from(Run::new(["systemctl", "enable", &name]))
             .unless(Condition::succeeds(["systemctl", "is-enabled", "--quiet", &name]));
@@ -110,13 +98,8 @@ fn lane(inspection: &Inspection, i: usize, seat: &Seat, token: &str) -> Result<O
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{
-        drift::Found,
-        kinds::install_cluster::tests::{facts, host},
-        membership::sample,
-    };
-    use quorate_domain::{config::SeenFile, version::Version};
-    use std::collections::BTreeMap;
+    use crate::{config::MemberConfig, drift::Found, membership::sample};
+    use quorate_domain::config::SeenFile;
 
     /// Three members, of which `edit` changes the third's configuration.
     fn inspection(edit: impl Fn(&str) -> String) -> Inspection {
@@ -128,17 +111,9 @@ pub(crate) mod tests {
                  initial-advertise-peer-urls: 'http://10.77.0.1{n}:2380'\n\
                  advertise-client-urls: 'http://10.77.0.1{n}:2379'\nquota-backend-bytes: 2147483648\n"
             );
-            seat.conf = Some(if n == 3 { edit(&conf) } else { conf });
+            seat.config = Ok(MemberConfig::of_yaml(&if n == 3 { edit(&conf) } else { conf }));
         }
-        let found = (1..=3).map(|n| {
-            let mut facts = facts(&host(n));
-            facts.etcd.unit = Some(UNIT.into());
-            facts.etcd.drop_in = Some(DROP_IN.into());
-            facts.etcd.unit_enabled = true;
-            facts.etcd.binary_version = Some(Version::new(3, 5, 16));
-            let ownership = BTreeMap::from([("/etc/etcd/etcd.conf".to_owned(), "etcd:etcd 644".to_owned())]);
-            Found { facts: Some(facts), ownership, foreign: None, problem: String::new() }
-        });
+        let found = (1..=3).map(|_| Ok(Found { enabled: true, version: Some(scene.version()), installed: Vec::new() }));
         let found = found.collect();
         Inspection::of(scene, found)
     }
@@ -168,6 +143,24 @@ pub(crate) mod tests {
         let shown: Vec<SeenFile> = inspection.member(2).files;
         assert!(!shown[0].diff.is_empty() && shown[1].diff.is_empty());
         assert!(inspection.member(0).drift.is_empty(), "{:?}", inspection.member(0).drift);
+    }
+
+    #[test]
+    fn a_member_with_variables_is_compared_with_the_others_and_shows_no_password() {
+        let Inspection { mut scene, found, .. } = inspection(str::to_owned);
+        scene.record.adopted = true;
+        let mut settings = scene.seats[2].config.as_ref().expect("read").settings().clone();
+        settings.remove("quota-backend-bytes");
+        let changes: Vec<_> = settings.iter().map(|(name, value)| (name.as_str(), Some(value.clone()))).collect();
+        scene.seats[2].config = MemberConfig::of_environment("ETCDCTL_USER=root:hunter2\n").with(&changes);
+        let inspection = Inspection::of(scene, found);
+        let report = inspection.member(2);
+        assert_eq!(report.drift.iter().map(|d| d.what.as_str()).collect::<Vec<_>>(), ["quota-backend-bytes"]);
+        assert_eq!(report.files[0].path, "/etc/default/etcd");
+        for shown in [serde_json::to_string(&report), serde_json::to_string(&plan_of(&inspection))] {
+            let shown = shown.expect("JSON");
+            assert!(shown.contains("ETCD_QUOTA_BACKEND_BYTES=2147483648") && !shown.contains("hunter2"), "{shown}");
+        }
     }
 
     #[test]

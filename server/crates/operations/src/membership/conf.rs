@@ -4,13 +4,13 @@
 
 use super::{PlanningContext, Seat};
 use crate::{
+    config::Change,
     effect::Place,
     plan::{Lane, Step},
-    steps::{Part, begun, files},
+    steps::{Part, begun},
 };
 use quorate_domain::{
     HostId, MemberId,
-    etcd_conf::{Setting, is_found_by_discovery, with_settings},
     plan::{Check, Verdict},
 };
 
@@ -26,12 +26,12 @@ pub(crate) fn initial_cluster(scene: &PlanningContext, without: &[MemberId], new
 /// What clients use from then on, as `--endpoints` takes it. Learners serve no clients.
 pub(crate) fn endpoints(scene: &PlanningContext, without: &[MemberId], new: &[String]) -> String {
     let serving = scene.staying(without).filter(|seat| super::votes(seat));
-    let mut urls: Vec<String> = serving.map(|seat| seat.member().client_url).collect();
+    let mut urls: Vec<String> = serving.map(Seat::usable_client_url).collect();
     urls.extend(new.iter().cloned());
     urls.join(",")
 }
 
-/// A lane for each member that stays whose etcd.conf says something else, and what is to be said of the others; the hosts
+/// A lane for each member that stays whose configuration says something else, and what is to be said of the others; the hosts
 /// that are written to.
 pub(crate) fn update_others(
     scene: &PlanningContext,
@@ -57,45 +57,41 @@ pub(crate) fn update_others(
             }
         }
     }
-    let title = "Update initial-cluster in etcd.conf on the other members";
+    let title = "Update initial-cluster on the other members";
     let step = (!lanes.is_empty()).then(|| Step::of("other_configurations", title, lanes));
     (step, checks, hosts)
 }
 
 /// The two settings that say who is in the cluster.
-pub(crate) fn as_existing(initial_cluster: &str) -> [(&'static str, Setting); 2] {
-    let text = |value: &str| Setting::Text(value.to_owned());
-    [("initial-cluster", text(initial_cluster)), ("initial-cluster-state", text("existing"))]
+pub(crate) fn as_existing(initial_cluster: &str) -> [Change<'static>; 2] {
+    [("initial-cluster", Some(initial_cluster.into())), ("initial-cluster-state", Some("existing".into()))]
 }
 
-/// A lane that sets `settings` in a member's etcd.conf; none when they are so already. `step` names its note on the host.
+/// A lane that applies `changes` to a member; `None` if they are in effect already. `step` names its marker on the host.
 ///
 /// # Errors
 /// As [`write`].
-pub(crate) fn set(seat: &Seat, settings: &[(&str, Setting)], step: &str, token: &str) -> Result<Option<Lane>, String> {
-    let Some((place, file)) = write(seat, settings, token)? else { return Ok(None) };
+pub(crate) fn set(seat: &Seat, changes: &[Change], step: &str, token: &str) -> Result<Option<Lane>, String> {
+    let Some((place, files)) = write(seat, changes, token)? else { return Ok(None) };
     let (note, never) = begun(token, step);
-    Ok(Some(Lane { undo_unless: Some(never), ..Lane::at(place, note.then(file)) }))
+    Ok(Some(Lane { undo_unless: Some(never), ..Lane::at(place, note.then(files)) }))
 }
 
-/// Where a member's etcd.conf is written and how it gets `settings`; none when it has them already.
+/// The host of a member and the actions that apply `changes` there; `None` if they are in effect already.
 ///
 /// # Errors
-/// Why it is not written, in words: the host is not reached, or there is no file there that is understood.
-pub(crate) fn write(seat: &Seat, settings: &[(&str, Setting)], token: &str) -> Result<Option<(Place, Part)>, String> {
+/// The host is unreachable, or the configuration cannot be read or changed.
+pub(crate) fn write(seat: &Seat, changes: &[Change], token: &str) -> Result<Option<(Place, Part)>, String> {
     seat.reached.clone()?;
     let place = seat.place().ok_or("host not registered")?;
-    let layout = seat.layout();
-    layout.editable()?;
-    let before = seat.conf.as_deref().ok_or_else(|| format!("{} not found", layout.conf))?;
-    if is_found_by_discovery(before) && settings.iter().any(|(key, _)| *key == "initial-cluster") {
-        return Err("etcd.conf uses a discovery service, which cannot be combined with initial-cluster".into());
+    let before = seat.config.as_ref()?;
+    let after = before.with(changes)?;
+    let sets_members = changes.iter().any(|(name, value)| *name == "initial-cluster" && value.is_some());
+    if sets_members && !after.discovery().is_empty() {
+        let path = &before.main_file().path;
+        return Err(format!("{path} uses a discovery service, which cannot be combined with initial-cluster"));
     }
-    let after = with_settings(before, settings)?;
-    if after == before {
-        return Ok(None);
-    }
-    Ok(Some((place, files::put(&seat.conf_path, &seat.conf_ownership, &after, Some(before), token))))
+    Ok((after != *before).then(|| (place, after.write(before, token))))
 }
 
 #[cfg(test)]
@@ -104,13 +100,12 @@ mod tests {
     use crate::membership::sample;
 
     #[test]
-    fn a_configuration_that_is_linked_is_written_and_kept_where_it_lies() {
+    fn initial_cluster_is_not_written_next_to_a_discovery_service() {
         let mut seat = sample::scene(1, &[]).seats.remove(0);
-        seat.conf_path = "/srv/conf/etcd.yaml".into();
         let wanted = as_existing("lab1=http://10.77.0.19:2380");
-        let (_, part) = write(&seat, &wanted, "tok").expect("it can be written").expect("a change");
-        let done = serde_json::to_string(&(part.actions, part.undo)).expect("json");
-        assert!(done.contains("/srv/conf/etcd.yaml") && done.contains("srv%conf%etcd.yaml"), "{done}");
-        assert!(!done.contains(&seat.layout().conf), "the link stays as it is: {done}");
+        sample::append(&mut seat, "discovery:\ndiscovery-fallback: proxy\ndiscovery-config: {}\n");
+        assert!(write(&seat, &wanted, "tok").expect("no service is named").is_some());
+        sample::append(&mut seat, "discovery-srv: example.net\n");
+        assert!(write(&seat, &wanted, "tok").expect_err("refused").contains("discovery service"));
     }
 }

@@ -2,10 +2,10 @@
 
 use super::{PlanningContext, Seat};
 use crate::{
+    config::MemberConfig,
     effect::{ClusterTarget, MemberTarget},
     kinds::install_cluster::tests::host,
     observe::Observed,
-    steps::accounts,
 };
 use quorate_domain::{
     ClusterId, MemberId,
@@ -90,10 +90,14 @@ fn seat(n: u8, up: bool) -> Seat {
         host: Some(host(n)),
         reached: if up { Ok(()) } else { Err("no route to the host".into()) },
         connection: None,
-        conf: up.then(|| conf.to_owned()),
-        conf_path: Layout::default().conf,
-        conf_ownership: accounts::own(0o644),
+        config: if up { Ok(MemberConfig::of_yaml(conf)) } else { Err("no route to the host".into()) },
     }
+}
+
+/// Appends lines to a member's YAML file.
+pub(crate) fn append(seat: &mut Seat, lines: &str) {
+    let text = &seat.config.as_ref().expect("a configuration").main_file().text;
+    seat.config = Ok(MemberConfig::of_yaml(&format!("{text}{lines}")));
 }
 
 /// Names of the members of a target.

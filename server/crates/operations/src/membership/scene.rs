@@ -2,19 +2,19 @@
 //! members, becomes a check with its reason, never an error of the whole.
 
 use crate::{
+    config::{MemberConfig, ReadError},
     context::Planner,
     effect::{ClusterTarget, MemberRef, MemberTarget, Place},
     error::PlanError,
-    membership::{FoundConf, alarms, conf_of, host_of},
+    membership::{alarms, host_of},
     observe::Observed,
     plan::Plan,
     provision::login,
-    steps::{accounts, files::Ownership},
 };
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, HostId, MemberId,
-    cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole},
+    cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, client_url},
     host::HostSummary,
     names::split_url,
     operation::OperationKind,
@@ -56,12 +56,8 @@ pub(crate) struct Seat {
     pub reached: Result<(), String>,
     /// The connection to its host.
     pub connection: Option<Arc<Host>>,
-    /// Its etcd.conf; none when there is none at its place.
-    pub conf: Option<String>,
-    /// Where that file lies, and is written.
-    pub conf_path: String,
-    /// Who owns that file, and its mode.
-    pub conf_ownership: Ownership,
+    /// Its configuration, or why it could not be read.
+    pub config: Result<MemberConfig, String>,
 }
 
 impl Seat {
@@ -94,9 +90,15 @@ impl Seat {
         self.listed.client_urls.first().cloned().or(recorded).unwrap_or_default()
     }
 
+    /// The URL at which other machines reach it. The advertised one can be loopback or `0.0.0.0`.
+    pub fn usable_client_url(&self) -> String {
+        let recorded = self.record.as_ref().map(|record| record.client_url.as_str());
+        client_url(&self.listed.client_urls, &self.listed.peer_urls, recorded).unwrap_or_else(|| self.client_url())
+    }
+
     /// None of one that nobody expected and that has not started: it does not tell yet where it serves.
     fn target(&self) -> Option<MemberTarget> {
-        let MemberRef { name, peer_url, client_url, .. } = self.member();
+        let (MemberRef { name, peer_url, .. }, client_url) = (self.member(), self.usable_client_url());
         let host = self.record.as_ref().and_then(|record| record.host.clone());
         let known = self.record.is_some() || !client_url.is_empty();
         known.then_some(MemberTarget { name, host, client_url, peer_url, loopback: false })
@@ -269,7 +271,7 @@ impl PlanningContext {
         let strangers: Vec<String> = self.seats.iter().filter(|s| s.record.is_none()).map(Seat::name).collect();
         if !strangers.is_empty() {
             let answer = format!("added outside the console: {}", strangers.join(", "));
-            let advice = "The member's host is not registered, so its etcd.conf is not updated";
+            let advice = "The member's host is not registered, so its configuration is not updated";
             checks.push(check("expected_members", Verdict::Warn, answer, advice));
         }
         checks
@@ -359,35 +361,24 @@ async fn seat(
     host: Option<HostSummary>,
 ) -> Seat {
     let layout = record.as_ref().map_or_else(Layout::default, |record| record.layout.clone());
-    let mut seat = Seat {
-        listed,
-        standing,
-        record,
-        host,
-        reached: Ok(()),
-        connection: None,
-        conf: None,
-        conf_path: layout.conf.clone(),
-        conf_ownership: accounts::own(0o644),
+    let found = async {
+        let host = host.as_ref().ok_or("host not registered")?;
+        let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
+        let config = match layout.steerable() {
+            Ok(()) => match MemberConfig::try_read(&connection, &layout.unit).await {
+                Ok(config) => Ok(config),
+                Err(ReadError::Files(why)) => Err(why),
+                Err(ReadError::Host(error)) => return Err(error.to_string()),
+            },
+            Err(why) => Err(why),
+        };
+        Ok::<_, String>((connection, config))
     };
-    let found = match &seat.host {
-        Some(host) => match planner.connect(&host.id, &host.name).await {
-            Ok(connection) => conf_of(&connection, &layout.conf).await.map(|conf| (connection, conf)),
-            Err(error) => Err(error.to_string()),
-        },
-        None => Err("host not registered".into()),
+    let (reached, connection, config) = match found.await {
+        Ok((connection, config)) => (layout.steerable(), Some(connection), config),
+        Err(why) => (Err(why.clone()), None, Err(why)),
     };
-    match found {
-        Ok((connection, conf)) => {
-            seat.connection = Some(connection);
-            if let Some(FoundConf { text, path, ownership }) = conf {
-                (seat.conf, seat.conf_path, seat.conf_ownership) = (Some(text), path, ownership);
-            }
-            seat.reached = layout.steerable();
-        }
-        Err(why) => seat.reached = Err(why),
-    }
-    seat
+    Seat { listed, standing, record, host, reached, connection, config }
 }
 
 #[cfg(test)]

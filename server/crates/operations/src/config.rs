@@ -1,0 +1,210 @@
+//! A member's configuration: its effective settings under etcd's flag names, wherever they are stored.
+//!
+//! The files are the only state. `resolve` derives everything else from them by the rules of systemd and etcd, and an edit is
+//! accepted only if the edited files resolve to the requested settings. Only `read` performs I/O.
+
+mod command;
+mod edit;
+mod env_file;
+mod inline;
+mod read;
+mod resolve;
+mod secrets;
+#[cfg(test)]
+mod tests;
+mod text;
+mod unit;
+mod write;
+mod yaml;
+
+use crate::steps::{accounts, files::Ownership};
+use quorate_domain::{
+    cluster::GUIDES_UNIT,
+    etcd_conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, UNIT, UNIT_PATH},
+};
+pub(crate) use read::ReadError;
+use resolve::{Context, Resolved};
+use std::collections::BTreeMap;
+
+/// A setting by its flag name, such as `peer-cert-file`, and its new value. `None` unsets it.
+pub type Change<'a> = (&'a str, Option<String>);
+
+/// The settings that name a discovery service. etcd rejects them together with `initial-cluster`.
+const DISCOVERY: [&str; 4] = ["discovery", "discovery-srv", "discovery-config", "discovery-endpoints"];
+
+/// The format of a file, in the order in which the files are loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FileRole {
+    /// The systemd unit.
+    Unit,
+    /// A drop-in of the unit.
+    DropIn,
+    /// A file named by `EnvironmentFile=`.
+    Environment,
+    /// The file named by `--config-file`.
+    Yaml,
+}
+
+/// One file of a member's configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigFile {
+    /// The path with symbolic links resolved. This file is written, so that links stay links.
+    pub path: String,
+    /// The path by which systemd or etcd opens the file.
+    pub loaded_as: String,
+    /// The content. It can contain secrets; see [`MemberConfig::public_text`].
+    pub text: String,
+    /// Owner, group and mode.
+    pub ownership: Ownership,
+    /// The format.
+    pub role: FileRole,
+    /// A unit or drop-in that an upgrade or a reboot would replace. It is overridden, never edited.
+    pub packaged: bool,
+}
+
+impl ConfigFile {
+    fn new(role: FileRole, path: &str, text: &str) -> Self {
+        let ownership = Ownership::new("root", "root", 0o644);
+        Self { path: path.into(), loaded_as: path.into(), text: text.into(), ownership, role, packaged: false }
+    }
+
+    fn is_unit(&self) -> bool {
+        matches!(self.role, FileRole::Unit | FileRole::DropIn)
+    }
+
+    fn name(&self) -> &str {
+        text::file_name(&self.loaded_as)
+    }
+}
+
+/// The configuration that a member starts with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberConfig {
+    /// The systemd unit.
+    pub unit: String,
+    /// The user that etcd runs as.
+    pub user: String,
+    /// The group that etcd runs as.
+    pub group: String,
+    /// The absolute path of etcd.
+    pub binary: String,
+    /// The directory that relative paths refer to.
+    pub working_directory: String,
+    /// Starts with the unit file.
+    files: Vec<ConfigFile>,
+    context: Context,
+    resolved: Resolved,
+}
+
+impl MemberConfig {
+    /// The layout that the console installs, with this YAML file. Invalid YAML has no settings.
+    pub fn of_yaml(text: &str) -> Self {
+        let files = vec![
+            ConfigFile { packaged: true, ..ConfigFile::new(FileRole::Unit, UNIT_PATH, UNIT) },
+            ConfigFile::new(FileRole::DropIn, DROP_IN_PATH, DROP_IN),
+            ConfigFile { ownership: accounts::own(0o644), ..ConfigFile::new(FileRole::Yaml, CONF_PATH, text) },
+        ];
+        resolve::resolve(GUIDES_UNIT, files.clone(), Context::default()).unwrap_or_else(|_| Self {
+            unit: GUIDES_UNIT.into(),
+            user: accounts::USER.into(),
+            group: accounts::USER.into(),
+            binary: "/usr/bin/etcd".into(),
+            working_directory: "/".into(),
+            files,
+            context: Context::default(),
+            resolved: Resolved::default(),
+        })
+    }
+
+    /// Debian's layout, with this text in `/etc/default/etcd`.
+    #[cfg(test)]
+    pub fn of_environment(text: &str) -> Self {
+        let unit = "[Service]\nType=notify\nUser=etcd\nGroup=etcd\nEnvironmentFile=-/etc/default/%p\n\
+                    ExecStart=/usr/bin/etcd $DAEMON_ARGS\n";
+        tests::member(&[(UNIT_PATH, unit), ("/etc/default/etcd", text)])
+    }
+
+    /// The effective value of a setting. `None` if it is unset or empty.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.resolved.settings.get(name).map(String::as_str)
+    }
+
+    /// The value of a setting that names a file or directory, as an absolute path.
+    pub fn path(&self, name: &str) -> Option<String> {
+        self.get(name).map(|path| text::absolute(&self.working_directory, path))
+    }
+
+    /// All effective settings.
+    pub fn settings(&self) -> &BTreeMap<String, String> {
+        &self.resolved.settings
+    }
+
+    /// The discovery settings in use.
+    pub fn discovery(&self) -> Vec<&'static str> {
+        DISCOVERY.into_iter().filter(|name| self.get(name).is_some()).collect()
+    }
+
+    /// The flags and variables that etcd ignores because it has a configuration file.
+    pub fn ignored(&self) -> &[String] {
+        &self.resolved.ignored
+    }
+
+    /// The settings that are both a flag and a variable. etcd refuses to start with any of them.
+    pub fn conflicts(&self) -> &[String] {
+        &self.resolved.conflicts
+    }
+
+    /// The unit, its drop-ins, the environment files and the YAML file.
+    pub fn files(&self) -> &[ConfigFile] {
+        &self.files
+    }
+
+    /// The file that holds most of the settings.
+    pub fn main_file(&self) -> &ConfigFile {
+        let rank = |file: &&ConfigFile| {
+            let settings = self.resolved.sources.values().filter(|source| source.file == file.path).count();
+            (file.role == FileRole::Yaml, !file.packaged, settings, file.role != FileRole::DropIn)
+        };
+        self.files.iter().max_by_key(rank).unwrap_or(&self.files[0])
+    }
+
+    /// The path of `etcdctl` or `etcdutl`, in the directory of etcd.
+    pub fn tool(&self, name: &str) -> String {
+        format!("{}/{name}", text::directory(&self.binary))
+    }
+
+    /// The same files on a host with another name, which changes the specifiers `%H` and `%l`.
+    ///
+    /// # Errors
+    /// The path of a configuration file depends on the host name.
+    pub fn on_host(&self, hostname: &str) -> Result<Self, String> {
+        let context = Context { hostname: hostname.into(), ..self.context.clone() };
+        resolve::resolve(&self.unit, self.files.clone(), context).map_err(|error| error.to_string())
+    }
+
+    fn with_files(&self, files: Vec<ConfigFile>) -> Result<Self, String> {
+        resolve::resolve(&self.unit, files, self.context.clone()).map_err(|error| error.to_string())
+    }
+
+    fn file(&self, path: &str) -> Option<&ConfigFile> {
+        self.files.iter().find(|file| file.path == path)
+    }
+}
+
+/// The settings of a running process, from its arguments without the program, its environment, and its YAML file if it has one.
+pub(crate) fn process_settings(
+    arguments: &[String],
+    variables: &BTreeMap<String, String>,
+    yaml: Option<&str>,
+) -> BTreeMap<String, String> {
+    let mut settings = match yaml {
+        Some(text) => yaml::parse(text).unwrap_or_default(),
+        None => {
+            let variables = variables.iter().filter(|(variable, _)| resolve::is_setting(variable));
+            let flags = command::flags(arguments.iter().cloned()).unwrap_or_default();
+            variables.map(|(variable, value)| (resolve::flag_of(variable), value.clone())).chain(flags).collect()
+        }
+    };
+    settings.retain(|_, value| !value.is_empty());
+    settings
+}

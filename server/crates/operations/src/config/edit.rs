@@ -1,0 +1,170 @@
+//! Changes settings. Each change yields candidate edits, least invasive first. The first candidate that resolves to exactly the
+//! requested settings is used, so precedence and quoting are decided by the same code that reads a configuration.
+
+use super::{Change, ConfigFile, FileRole, MemberConfig, env_file, inline, resolve::variable_of, text, unit, yaml};
+
+/// Sorts after other drop-ins, so that it overrides them.
+const OVERRIDE_NAME: &str = "zz-quorate.conf";
+const OVERRIDE_HEADER: &str = "# Written by Quorate to override settings without editing the unit.\n";
+
+/// A complete set of files after an edit.
+type Candidate = Vec<ConfigFile>;
+
+impl MemberConfig {
+    /// This configuration with `changes` applied. A setting that already has its value is left as written.
+    ///
+    /// # Errors
+    /// A setting cannot be changed without affecting others, or its value cannot be stored in this layout.
+    pub fn with(&self, changes: &[Change]) -> Result<Self, String> {
+        changes.iter().try_fold(self.clone(), |config, (name, value)| {
+            let value = value.as_deref().filter(|value| !value.is_empty());
+            if config.get(name) == value { Ok(config) } else { config.with_one(name, value) }
+        })
+    }
+
+    fn with_one(&self, name: &str, value: Option<&str>) -> Result<Self, String> {
+        let main = self.main_file();
+        let is_yaml = main.role == FileRole::Yaml;
+        // A shell in ExecStart would run a command substitution.
+        let forbidden = |c: &char| c.is_control() || (!is_yaml && matches!(c, '$' | '`'));
+        if let Some(c) = value.unwrap_or_default().chars().find(forbidden) {
+            return Err(format!("cannot set {name} in {}: the value must not contain {c:?}", main.path));
+        }
+        let candidates = match value {
+            _ if is_yaml => vec![self.replacing(main, yaml::edit(&main.text, name, value))],
+            Some(value) => self.setting(name, value),
+            None => self.unsetting(name),
+        };
+        let mut expected = self.settings().clone();
+        expected.remove(name);
+        expected.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        let mut edited = candidates.into_iter().filter_map(|files| self.with_files(files).ok());
+        let verified = edited.find(|after| {
+            *after.settings() == expected
+                && after.conflicts().iter().all(|conflict| self.conflicts().contains(conflict))
+                && after.hidden_lines() == self.hidden_lines()
+        });
+        let after = verified.ok_or_else(|| {
+            format!("cannot change {name} in {} without affecting other settings. Change it manually", main.path)
+        })?;
+        // Writing such a file back would replace the bytes that could not be decoded.
+        let damaged = |file: &&ConfigFile| file.text.contains('\u{fffd}') && self.file(&file.path) != Some(*file);
+        match after.files.iter().find(damaged) {
+            Some(file) => Err(format!("cannot edit {}: it is not valid UTF-8. Convert it with iconv", file.path)),
+            None => Ok(after),
+        }
+    }
+
+    fn setting(&self, name: &str, value: &str) -> Vec<Candidate> {
+        let variable = variable_of(name);
+        let mut candidates = Vec::new();
+        if let Some(written) = self.inline_name(name) {
+            for (file, found) in self.occurrences(&[written]) {
+                if let Some(referenced) = found.variable(&file.text) {
+                    candidates.extend(self.assigning(referenced, value));
+                }
+                let texts = spellings(&file, value).map(|value| found.set(&file.text, &value));
+                candidates.extend(texts.map(|text| self.replacing(&file, text)));
+            }
+        } else if self.prefers_flags() && !self.resolved.assigned_in.contains_key(&variable) {
+            let flags: Vec<&str> = self.resolved.inline.iter().map(String::as_str).collect();
+            for (file, found) in self.occurrences(&flags) {
+                let texts = spellings(&file, value).map(|value| found.add_after(&file.text, name, &value));
+                candidates.extend(texts.map(|text| self.replacing(&file, text)));
+            }
+        }
+        candidates.extend(self.assigning(&variable, value));
+        candidates
+    }
+
+    fn unsetting(&self, name: &str) -> Vec<Candidate> {
+        let variable = variable_of(name);
+        let without_flag = self.inline_name(name).and_then(|written| {
+            self.occurrences(&[written]).into_iter().find_map(|(file, found)| {
+                let after = self.with_files(self.replacing(&file, text::cut(&file.text, found.whole))).ok()?;
+                after.inline_name(name).is_none().then_some(after)
+            })
+        });
+        let base = without_flag.as_ref().unwrap_or(self);
+        let removed = base.files.iter().map(|file| match file.packaged {
+            true => file.clone(),
+            false => ConfigFile { text: without_variable(file, &variable), ..file.clone() },
+        });
+        // etcd treats an empty variable as unset, which also overrides a packaged unit.
+        [removed.collect::<Candidate>()].into_iter().chain(base.assigning(&variable, "")).collect()
+    }
+
+    /// The flag or variable by which the command line sets `name`, if it does.
+    fn inline_name(&self, name: &str) -> Option<&str> {
+        let variable = variable_of(name);
+        self.resolved.inline.iter().find(|written| *written == name || **written == variable).map(String::as_str)
+    }
+
+    /// Whether most of the settings in the main file are flags.
+    fn prefers_flags(&self) -> bool {
+        let main = self.main_file();
+        let sources = self.resolved.sources.values().filter(|source| source.file == main.path);
+        sources.map(|source| if source.is_flag { 1 } else { -1 }).sum::<i32>() > 0
+    }
+
+    /// The editable occurrences of `names`, last first. A packaged `ExecStart=` is copied to the override drop-in for this.
+    fn occurrences(&self, names: &[&str]) -> Vec<(ConfigFile, inline::Occurrence)> {
+        let mut files: Vec<ConfigFile> = self.files.iter().rev().filter(|file| !file.packaged).cloned().collect();
+        if self.file(&self.resolved.command_file).is_some_and(|file| file.packaged) {
+            let file = self.override_file();
+            let text = unit::append(&file.text, &format!("ExecStart=\n{}", self.resolved.command));
+            files.push(ConfigFile { text, ..file });
+        }
+        let in_file = |file: &ConfigFile| {
+            let mut found: Vec<_> = names.iter().flat_map(|name| inline::find(&file.text, name)).collect();
+            found.sort_by_key(|found| found.whole.start);
+            found.into_iter().rev().map(|found| (file.clone(), found)).collect::<Vec<_>>()
+        };
+        files.iter().flat_map(in_file).collect()
+    }
+
+    /// Assigns a variable where it is assigned now, with the other settings, in an environment file, or in the override drop-in.
+    fn assigning(&self, variable: &str, value: &str) -> Vec<Candidate> {
+        let current = self.resolved.assigned_in.get(variable).and_then(|path| self.file(path));
+        let main = Some(self.main_file()).filter(|main| self.resolved.sources.values().any(|s| s.file == main.path));
+        let existing = self.files.iter().rev().filter(|file| file.role == FileRole::Environment);
+        let editable = current.into_iter().chain(main).chain(existing).filter(|file| !file.packaged).cloned();
+        let absent = self.resolved.absent.iter().rev().map(|path| ConfigFile::new(FileRole::Environment, path, ""));
+        let assign = |file: ConfigFile| {
+            let set = if file.is_unit() { unit::set_variable } else { env_file::set };
+            self.replacing(&file, set(&file.text, variable, value))
+        };
+        editable.chain(absent).chain([self.override_file()]).map(assign).collect()
+    }
+
+    fn override_file(&self) -> ConfigFile {
+        let path = format!("/etc/systemd/system/{}.d/{OVERRIDE_NAME}", self.unit);
+        let existing = self.files.iter().find(|file| file.loaded_as == path).cloned();
+        existing.unwrap_or_else(|| ConfigFile::new(FileRole::DropIn, &path, OVERRIDE_HEADER))
+    }
+
+    /// The files with `file` replaced or added.
+    fn replacing(&self, file: &ConfigFile, text: String) -> Candidate {
+        let (mut files, edited) = (self.files.clone(), ConfigFile { text, ..file.clone() });
+        match files.iter().position(|old| old.path == file.path) {
+            Some(at) => files[at] = edited,
+            None => files.push(edited),
+        }
+        files
+    }
+}
+
+pub(super) fn without_variable(file: &ConfigFile, variable: &str) -> String {
+    match file.role {
+        FileRole::Unit | FileRole::DropIn => unit::unset_variable(&file.text, variable),
+        FileRole::Environment => env_file::unset(&file.text, variable),
+        FileRole::Yaml => file.text.clone(),
+    }
+}
+
+/// The ways to write a flag's value. Which one is right depends on the quotes around the flag.
+fn spellings(file: &ConfigFile, value: &str) -> impl Iterator<Item = String> {
+    let value = if file.is_unit() { value.replace('%', "%%") } else { value.to_owned() };
+    let quoted = (!text::is_plain(&value)).then(|| [text::double_quoted(&value), format!("'{value}'")]);
+    [value].into_iter().chain(quoted.into_iter().flatten())
+}

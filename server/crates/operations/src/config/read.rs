@@ -1,0 +1,158 @@
+//! Reads a configuration from a host. It uses the files on disk, so etcd does not have to run.
+
+use super::{
+    ConfigFile, FileRole, MemberConfig,
+    resolve::{Context, Unresolved, resolve},
+    write::absent_marker,
+};
+use crate::steps::{
+    current_and_legacy,
+    files::{Ownership, kept_path},
+};
+use quorate_remote::{Command, Host, RemoteError};
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(15);
+/// Exists only during an operation, and is not part of the member's configuration.
+const HOLD_DROP_IN: &str = "quorate-hold.conf";
+
+/// Prints NUL-terminated fields: five for each file, preceded in the mode `unit` by five about the host.
+/// `$1` is `unit`, `pattern` or `paths`.
+const SCRIPT: &str = r#"export LC_ALL=C
+mode=$1; shift
+packaged() {
+  case $mode:$1 in
+    unit:/usr/lib/* | unit:/lib/* | unit:/run/*) ;;
+    unit:*quorate*.conf) false ;;
+    unit:*) if command -v dpkg-query; then dpkg-query --search "$1"; else rpm --query --file "$1"; fi ;;
+    *) false ;;
+  esac >/dev/null 2>&1
+}
+show() {
+  for path; do
+    [ -f "$path" ] || continue
+    real=$(realpath -- "$path")
+    printf '%s\0' "$path" "$real" "$(stat --format='%U %G %a' -- "$real")" "$(packaged "$real" && echo yes)"
+    tr -d '\000' <"$real" || exit
+    printf '\0'
+  done
+}
+case $mode in
+  unit)
+    properties=$(systemctl show --property=FragmentPath,DropInPaths,User -- "$1") || exit
+    property() { printf '%s\n' "$properties" | sed -n "s/^$1=//p"; }
+    user=$(property User)
+    printf '%s\0' "$(uname -n)" "$(cat /etc/machine-id)" "$(id -gn -- "${user:-root}")" \
+      "$(getent passwd -- "${user:-root}" | cut -d: -f6)" \
+      "$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin; command -v etcd)"
+    # systemd lists a new drop-in only after a reload.
+    show "$(property FragmentPath)" "/etc/systemd/system/$1.d/"*.conf $(property DropInPaths) ;;
+  pattern) IFS=; show $1 ;;
+  paths) show "$@" ;;
+esac
+"#;
+
+/// Why a configuration could not be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReadError {
+    /// The host did not run the command.
+    #[error(transparent)]
+    Host(#[from] RemoteError),
+    /// A file is missing or cannot be interpreted.
+    #[error("{0}")]
+    Files(String),
+}
+
+impl MemberConfig {
+    /// Reads the configuration of the etcd that `unit` starts.
+    ///
+    /// # Errors
+    /// The host is unreachable, or a file is missing or cannot be interpreted.
+    pub async fn read(host: &Host, unit: &str) -> Result<Self, String> {
+        Self::try_read(host, unit).await.map_err(|error| error.to_string())
+    }
+
+    /// As [`Self::read`], for callers that treat an unreachable host differently.
+    pub(crate) async fn try_read(host: &Host, unit: &str) -> Result<Self, ReadError> {
+        let mut fields = run(host, &["unit", unit]).await?.into_iter();
+        let mut next = || fields.next().unwrap_or_default();
+        let mut context = Context {
+            hostname: next(),
+            machine_id: next(),
+            group: next(),
+            home: next(),
+            etcd: next(),
+            ..Context::default()
+        };
+        let mut files: Vec<ConfigFile> = Vec::new();
+        for mut file in parse(fields.as_slice(), FileRole::DropIn) {
+            if !file.loaded_as.ends_with(".conf") {
+                file.role = FileRole::Unit;
+            }
+            // A drop-in in /etc replaces one with the same name elsewhere.
+            if file.name() != HOLD_DROP_IN && files.iter().all(|known| known.name() != file.name()) {
+                files.push(file);
+            }
+        }
+        loop {
+            match resolve(unit, files.clone(), context.clone()) {
+                Ok(config) => return Ok(config),
+                Err(Unresolved::Invalid(why)) => return Err(ReadError::Files(why)),
+                Err(Unresolved::Needs(role, pattern)) => {
+                    let mut found = parse(&run(host, &["pattern", &pattern]).await?, role);
+                    context.matches.insert(pattern, found.iter().map(|file| file.loaded_as.clone()).collect());
+                    found.retain(|file| !files.contains(file));
+                    files.extend(found);
+                }
+            }
+        }
+    }
+
+    /// The configuration before the operation with `token` changed it. `None` if that operation changed none of the files.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn as_kept(&self, host: &Host, token: &str) -> Result<Option<Self>, String> {
+        // Release 0.1.0 used another directory, and at first named a copy after the link instead of its target.
+        let copies = |file: &ConfigFile| {
+            [&file.path, &file.loaded_as].map(|path| current_and_legacy(&kept_path(path, token))).concat()
+        };
+        let mut paths: Vec<String> = self.files.iter().flat_map(copies).collect();
+        paths.extend(self.files.iter().map(|file| absent_marker(&file.path, token)));
+        paths.sort();
+        paths.dedup();
+        let arguments: Vec<&str> = ["paths"].into_iter().chain(paths.iter().map(String::as_str)).collect();
+        let kept = parse(&run(host, &arguments).await.map_err(|error| error.to_string())?, FileRole::Yaml);
+        if kept.is_empty() {
+            return Ok(None);
+        }
+        let text_of = |path: &String| kept.iter().find(|copy| copy.loaded_as == *path).map(|copy| copy.text.clone());
+        let existed = self.files.iter().filter(|file| text_of(&absent_marker(&file.path, token)).is_none());
+        let restore = |file: &ConfigFile| {
+            let text = copies(file).iter().find_map(text_of).unwrap_or_else(|| file.text.clone());
+            ConfigFile { text, ..file.clone() }
+        };
+        self.with_files(existed.map(restore).collect()).map(Some)
+    }
+}
+
+async fn run(host: &Host, arguments: &[&str]) -> Result<Vec<String>, ReadError> {
+    let output = host.run(Command::script(SCRIPT, arguments).root().deadline(DEADLINE)).await?;
+    let failed = |why: &str| Err(ReadError::Files(format!("cannot read etcd's configuration: {why}")));
+    match (output.truncated, output.success()) {
+        (true, _) => failed("the files are larger than 1 MiB"),
+        (false, false) => failed(output.error_text().trim()),
+        (false, true) => Ok(output.text().split_terminator('\0').map(str::to_owned).collect()),
+    }
+}
+
+fn parse(fields: &[String], role: FileRole) -> Vec<ConfigFile> {
+    let file = |[loaded_as, path, stat, packaged, text]: &[String; 5]| {
+        let mut stat = stat.split(' ');
+        let mut next = || stat.next().unwrap_or_default();
+        let ownership = Ownership::new(next(), next(), u32::from_str_radix(next(), 8).unwrap_or(0o600));
+        let (loaded_as, packaged) = (loaded_as.clone(), !packaged.is_empty());
+        ConfigFile { loaded_as, ownership, packaged, ..ConfigFile::new(role, path, text) }
+    };
+    fields.as_chunks::<5>().0.iter().map(file).collect()
+}

@@ -1,0 +1,232 @@
+//! Derives a member's effective settings from its files, by the precedence rules of systemd and etcd.
+
+use super::{ConfigFile, FileRole, MemberConfig, command, env_file, inline, secrets, text, unit, yaml};
+use std::collections::BTreeMap;
+
+/// What the files depend on, as read from the host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Context {
+    pub hostname: String,
+    pub machine_id: String,
+    /// The primary group of the unit's user.
+    pub group: String,
+    /// The home directory of the unit's user.
+    pub home: String,
+    /// The `etcd` in systemd's search path.
+    pub etcd: String,
+    /// Each path or wildcard pattern that was looked up, with the files that it matched.
+    pub matches: BTreeMap<String, Vec<String>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Resolved {
+    pub settings: BTreeMap<String, String>,
+    /// Empty if there is a YAML file.
+    pub sources: BTreeMap<String, Source>,
+    pub ignored: Vec<String>,
+    pub conflicts: Vec<String>,
+    /// The flags and variables that the command line sets, even if they are empty.
+    pub inline: Vec<String>,
+    /// For each variable, the file of the assignment that takes effect.
+    pub assigned_in: BTreeMap<String, String>,
+    /// Optional environment files that do not exist.
+    pub absent: Vec<String>,
+    /// The effective `ExecStart=` as written.
+    pub command: String,
+    pub command_file: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Source {
+    pub file: String,
+    pub is_flag: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unresolved {
+    /// The path or pattern has not been looked up on the host.
+    #[error("{1} not found")]
+    Needs(FileRole, String),
+    #[error("{0}")]
+    Invalid(String),
+}
+
+/// The variable that corresponds to a flag.
+pub(super) fn variable_of(name: &str) -> String {
+    format!("ETCD_{}", name.to_uppercase().replace('-', "_"))
+}
+
+/// The flag that corresponds to a variable.
+pub(super) fn flag_of(variable: &str) -> String {
+    variable.trim_start_matches("ETCD_").to_lowercase().replace('_', "-")
+}
+
+/// Whether a variable can be a setting of etcd.
+pub(super) fn is_setting(variable: &str) -> bool {
+    variable.starts_with("ETCD_") && !secrets::is_private(variable, "")
+}
+
+/// The `[Service]` section after all drop-ins.
+#[derive(Default)]
+struct Service {
+    /// For directives with one value, the last.
+    values: BTreeMap<String, String>,
+    /// Name, value and file, in order of increasing precedence.
+    environment: Vec<(String, String, String)>,
+    environment_files: Vec<String>,
+    unset: Vec<String>,
+    command: Vec<String>,
+}
+
+pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) -> Result<MemberConfig, Unresolved> {
+    files.sort_by_key(|file| (file.role, (file.role == FileRole::DropIn).then(|| file.name().to_owned())));
+    if files.first().is_none_or(|file| file.role != FileRole::Unit) {
+        return Err(Unresolved::Invalid(format!("unit file {name} not found")));
+    }
+    let mut resolved = Resolved::default();
+    let service = service(name, &files, &context, &mut resolved);
+    let value = |key: &str| service.values.get(key).map(String::as_str).filter(|value| !value.is_empty());
+    let user = value("User").unwrap_or("root").to_owned();
+    let group = value("Group").or(Some(context.group.as_str()).filter(|g| !g.is_empty())).unwrap_or(&user).to_owned();
+    let working_directory = match value("WorkingDirectory").unwrap_or("/").trim_start_matches('-') {
+        "~" => context.home.clone(),
+        directory => directory.to_owned(),
+    };
+
+    let mut variables = BTreeMap::from([("USER".to_owned(), user.clone()), ("HOME".to_owned(), context.home.clone())]);
+    for (variable, key, base) in [
+        ("STATE_DIRECTORY", "StateDirectory", "/var/lib"),
+        ("CONFIGURATION_DIRECTORY", "ConfigurationDirectory", "/etc"),
+    ] {
+        variables.extend(value(key).map(|directory| (variable.to_owned(), format!("{base}/{directory}"))));
+    }
+    for (variable, value, file) in environment(&service, &files, &context, &mut resolved.absent)? {
+        resolved.assigned_in.insert(variable.clone(), file);
+        variables.insert(variable, value);
+    }
+    variables
+        .retain(|name, value| !service.unset.contains(name) && !service.unset.contains(&format!("{name}={value}")));
+
+    let invocation = command::parse(service.command.clone(), &variables)
+        .map_err(|why| Unresolved::Invalid(format!("cannot determine etcd's settings: ExecStart of {name} {why}")))?;
+    resolved.inline = invocation.flags.keys().chain(invocation.assignments.keys()).cloned().collect();
+    variables.extend(invocation.assignments);
+    variables.retain(|variable, _| is_setting(variable));
+    let mut flags = invocation.flags;
+    let named = [flags.remove("config-file"), variables.remove("ETCD_CONFIG_FILE")];
+    match named.into_iter().flatten().find(|path| !path.is_empty()) {
+        Some(path) => {
+            let path = text::absolute(&working_directory, &path);
+            let file = lookup(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
+            resolved.settings = yaml::parse(&file.text)
+                .map_err(|why| Unresolved::Invalid(format!("{path} is not valid YAML: {why}")))?;
+            resolved.ignored.extend(variables.iter().map(|(variable, value)| format!("{variable}={value}")));
+            resolved.ignored.extend(flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
+        }
+        None => resolved.merge(variables, flags, &files),
+    }
+    resolved.settings.retain(|_, value| !value.is_empty());
+
+    let binary = match invocation.program.as_str() {
+        "etcd" if !context.etcd.is_empty() => context.etcd.clone(),
+        program if program.contains('/') => text::absolute(&working_directory, program),
+        program => {
+            return Err(Unresolved::Invalid(format!(
+                "{program} not found. Use an absolute path in ExecStart of {name}"
+            )));
+        }
+    };
+    Ok(MemberConfig { unit: name.into(), user, group, binary, working_directory, files, context, resolved })
+}
+
+fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut Resolved) -> Service {
+    let mut service = Service::default();
+    for file in files.iter().filter(|file| file.is_unit()) {
+        for directive in unit::service_directives(&file.text) {
+            let value = unit::specifiers(&directive.value(), name, context);
+            let words = directive.words().into_iter().map(|word| unit::specifiers(&word.text, name, context));
+            match directive.key.as_str() {
+                "Environment" if value.is_empty() => service.environment.clear(),
+                "Environment" => service.environment.extend(words.filter_map(|word| {
+                    text::assignment(&word).map(|(name, value)| (name.to_owned(), value.to_owned(), file.path.clone()))
+                })),
+                "EnvironmentFile" if value.is_empty() => service.environment_files.clear(),
+                "EnvironmentFile" => service.environment_files.push(value),
+                "UnsetEnvironment" if value.is_empty() => service.unset.clear(),
+                "UnsetEnvironment" => service.unset.extend(words),
+                // A service has one command, so each one but the first follows a reset.
+                "ExecStart" => {
+                    service.command = words.collect();
+                    resolved.command = file.text[directive.lines].trim().to_owned();
+                    resolved.command_file.clone_from(&file.path);
+                }
+                _ => {
+                    service.values.insert(directive.key, value);
+                }
+            }
+        }
+    }
+    service
+}
+
+/// All assignments in order of increasing precedence. Environment files override `Environment=`, wherever they are named.
+fn environment(
+    service: &Service,
+    files: &[ConfigFile],
+    context: &Context,
+    absent: &mut Vec<String>,
+) -> Result<Vec<(String, String, String)>, Unresolved> {
+    let mut assignments = service.environment.clone();
+    for entry in &service.environment_files {
+        let pattern = entry.strip_prefix('-').unwrap_or(entry);
+        let found = lookup(files, context, FileRole::Environment, pattern)?;
+        if found.is_empty() && !entry.starts_with('-') {
+            return Err(not_found(pattern));
+        }
+        if found.is_empty() && !pattern.contains(['*', '?', '[']) {
+            absent.push(pattern.to_owned());
+        }
+        for file in found {
+            let valid = env_file::parse(&file.text).into_iter().filter(|found| text::is_variable(found.name));
+            assignments.extend(valid.map(|found| (found.name.to_owned(), found.value, file.path.clone())));
+        }
+    }
+    Ok(assignments)
+}
+
+fn lookup<'f>(
+    files: &'f [ConfigFile],
+    context: &Context,
+    role: FileRole,
+    pattern: &str,
+) -> Result<Vec<&'f ConfigFile>, Unresolved> {
+    let file = |path: &str| files.iter().find(|file| file.role == role && file.loaded_as == path);
+    match (file(pattern), context.matches.get(pattern)) {
+        (Some(file), _) => Ok(vec![file]),
+        (None, Some(paths)) => Ok(paths.iter().filter_map(|path| file(path)).collect()),
+        (None, None) => Err(Unresolved::Needs(role, pattern.into())),
+    }
+}
+
+fn not_found(path: &str) -> Unresolved {
+    Unresolved::Invalid(format!("{path} not found"))
+}
+
+impl Resolved {
+    /// Without a YAML file, etcd takes its settings from both variables and flags.
+    fn merge(&mut self, variables: BTreeMap<String, String>, flags: BTreeMap<String, String>, files: &[ConfigFile]) {
+        self.conflicts = flags.keys().filter(|flag| variables.contains_key(&variable_of(flag))).cloned().collect();
+        for (variable, value) in variables {
+            let name = flag_of(&variable);
+            let file = self.assigned_in.get(&variable).unwrap_or(&self.command_file).clone();
+            self.sources.insert(name.clone(), Source { file, is_flag: false });
+            self.settings.insert(name, value);
+        }
+        for (name, value) in flags {
+            let mentioned = files.iter().rfind(|file| !inline::find(&file.text, &name).is_empty());
+            let file = mentioned.map_or(&self.command_file, |file| &file.path).clone();
+            self.sources.insert(name.clone(), Source { file, is_flag: true });
+            self.settings.insert(name, value);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Keeps the values of private variables out of plans and pages. An environment file can hold anything, such as
+//! `ETCDCTL_USER=root:password`, so a variable is private unless it is known to be harmless.
+
+use super::{ConfigFile, FileRole, MemberConfig, edit::without_variable, env_file, text, unit};
+use std::{collections::BTreeSet, ops::Range};
+
+/// Replaces the rest of a line. `write` restores the line on the host.
+const HIDDEN: &str = "<hidden>";
+const HARMLESS: [&str; 13] = [
+    "DAEMON_ARGS",
+    "ETCDCTL_API",
+    "ETCDCTL_CACERT",
+    "ETCDCTL_CERT",
+    "ETCDCTL_ENDPOINTS",
+    "ETCDCTL_KEY",
+    "GODEBUG",
+    "GOGC",
+    "GOMAXPROCS",
+    "GOMEMLIMIT",
+    "LANG",
+    "PATH",
+    "TZ",
+];
+
+/// A variable that `command` expands is not private: it becomes part of etcd's command line.
+pub(super) fn is_private(name: &str, command: &str) -> bool {
+    let mut references = command.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
+    let expanded = references.any(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next() == Some(name));
+    let harmless = name.starts_with("ETCD_") || name.ends_with("_FILE") || HARMLESS.contains(&name) || expanded;
+    !harmless || ["PASSWORD", "SECRET"].iter().any(|word| name.contains(word))
+}
+
+impl MemberConfig {
+    /// The text of `file` for display, without the values of private variables.
+    pub fn public_text(&self, file: &ConfigFile) -> String {
+        self.private_values(file).into_iter().rev().fold(file.text.clone(), |shown, (_, value)| {
+            let hidden = format!("{HIDDEN}\n").repeat(shown[value.clone()].lines().count().max(1));
+            text::splice(&shown, value, &hidden)
+        })
+    }
+
+    /// The text of `file` for another host, without the private variables.
+    pub fn portable_text(&self, file: &ConfigFile) -> String {
+        let mut file = file.clone();
+        for variable in self.private_variables() {
+            file.text = without_variable(&file, &variable);
+        }
+        self.public_text(&file)
+    }
+
+    /// The names of the variables that [`Self::portable_text`] leaves out.
+    pub fn private_variables(&self) -> Vec<String> {
+        let names = self.resolved.assigned_in.keys().filter(|name| is_private(name, &self.resolved.command));
+        names.cloned().collect()
+    }
+
+    /// The lines that are partly or entirely hidden. They are never sent to a host, so an edit must not change them.
+    pub(super) fn hidden_lines(&self) -> BTreeSet<&str> {
+        let mut lines = BTreeSet::new();
+        for file in &self.files {
+            lines
+                .extend(self.private_values(file).into_iter().map(|(start, value)| file.text[start..value.end].trim()));
+        }
+        lines
+    }
+
+    /// For each private value, in order: the start of its line, and the range from the value to the end of its last line.
+    fn private_values(&self, file: &ConfigFile) -> Vec<(usize, Range<usize>)> {
+        if file.role == FileRole::Yaml {
+            return Vec::new();
+        }
+        let (text, private) = (&file.text, |name: &str| is_private(name, &self.resolved.command));
+        let mut values: Vec<Range<usize>> = Vec::new();
+        if file.is_unit() {
+            for directive in unit::environment(text) {
+                let mut words = directive.words().into_iter();
+                let first = words.find(|word| text::assignment(&word.text).is_some_and(|(name, _)| private(name)));
+                let start = first.and_then(|word| Some(word.raw.start + text[word.raw].find('=')? + 1));
+                values.extend(start.map(|start| start..directive.lines.end));
+            }
+        } else {
+            let assignments = env_file::parse(text).into_iter().filter(|assignment| private(assignment.name));
+            values.extend(assignments.map(|assignment| assignment.raw.start..assignment.lines.end));
+        }
+        // An old password is often only commented out.
+        for (at, line) in text::lines(text).filter(|(_, line)| text::is_comment(line)) {
+            let body = line.trim_start_matches(['#', ';', ' ', '\t']);
+            let body = body.trim_start_matches("Environment=").trim_start_matches("export ").trim_start_matches('"');
+            let commented = text::assignment(body).filter(|(name, _)| *name == name.to_uppercase() && private(name));
+            if let Some((_, value)) = commented.filter(|_| !values.iter().any(|value| value.contains(&at))) {
+                values.push(at + line.len() - value.len()..at + line.len());
+            }
+        }
+        values.sort_by_key(|value| value.start);
+        values.into_iter().map(|value| (text::line_at(text, value.start).start, value)).collect()
+    }
+}

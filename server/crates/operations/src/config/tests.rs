@@ -1,0 +1,192 @@
+//! The model on the layouts of common packages and playbooks.
+
+use super::*;
+use crate::effect::Effect;
+
+const PACKAGED: &str = "/usr/lib/systemd/system/etcd.service";
+const LOCAL: &str = "/etc/systemd/system/etcd.service";
+const OVERRIDE: &str = "/etc/systemd/system/etcd.service.d/zz-quorate.conf";
+const DEFAULTS: &str = "/etc/default/etcd";
+
+const DEBIAN: &str = "[Service]\nEnvironment=DAEMON_ARGS=\nEnvironment=ETCD_NAME=%H\n\
+    Environment=ETCD_DATA_DIR=/var/lib/etcd/default\nEnvironmentFile=-/etc/default/%p\nType=notify\nUser=etcd\n\
+    #ExecStart=/bin/sh -c \"GOMAXPROCS=$(nproc) /usr/bin/etcd $DAEMON_ARGS\"\nExecStart=/usr/bin/etcd $DAEMON_ARGS\n";
+const RPM: &str = r#"[Service]
+WorkingDirectory=/var/lib/etcd/
+EnvironmentFile=-/etc/etcd/etcd.conf
+User=etcd
+ExecStart=/bin/bash -c "GOMAXPROCS=$(nproc) /usr/bin/etcd --name=\"${ETCD_NAME}\" --data-dir=\"${ETCD_DATA_DIR}\""
+"#;
+const FLAGS: &str = "[Service]\nExecStart=/opt/etcd/etcd \\\n  --name n1 \\\n  # --log-level=debug \\\n  \
+    --client-cert-auth \\\n  --data-dir=/data\nRestart=always\n[Install]\nWantedBy=multi-user.target\n";
+
+fn try_member(files: &[(&str, &str)]) -> Result<MemberConfig, String> {
+    let file = |(path, text): &(&str, &str)| {
+        let role = match path {
+            _ if path.ends_with(".service") => FileRole::Unit,
+            _ if path.contains(".service.d/") => FileRole::DropIn,
+            _ if path.ends_with(".yml") => FileRole::Yaml,
+            _ => FileRole::Environment,
+        };
+        ConfigFile { packaged: path.starts_with("/usr/lib/"), ..ConfigFile::new(role, path, text) }
+    };
+    let matches = [(DEFAULTS.to_owned(), Vec::new())].into();
+    let context = Context { hostname: "db1".into(), matches, ..Context::default() };
+    resolve::resolve("etcd.service", files.iter().map(file).collect(), context).map_err(|error| error.to_string())
+}
+
+/// A member on the host `db1` with these files.
+pub(super) fn member(files: &[(&str, &str)]) -> MemberConfig {
+    try_member(files).expect("a valid configuration")
+}
+
+/// The files that differ after the changes. An empty value unsets a setting.
+fn edited(before: &MemberConfig, changes: &[(&str, &str)]) -> Vec<(String, String)> {
+    let changes: Vec<Change> = changes.iter().map(|(name, value)| (*name, Some((*value).to_owned()))).collect();
+    let after = before.with(&changes).expect("the changes apply");
+    assert_eq!(after.with(&changes).as_ref(), Ok(&after), "a second time changes nothing");
+    let changed = after.files.into_iter().filter(|file| !before.files.contains(file));
+    changed.map(|file| (file.path, file.text)).collect()
+}
+
+fn only(path: &str, text: &str) -> Vec<(String, String)> {
+    vec![(path.into(), text.into())]
+}
+
+#[test]
+fn debian_overrides_its_unit_in_the_defaults_file() {
+    let config = member(&[(PACKAGED, DEBIAN), (DEFAULTS, "# ETCD_NAME=\"default\"\n")]);
+    assert_eq!((config.get("name"), config.user.as_str(), config.group.as_str()), (Some("db1"), "etcd", "etcd"));
+    assert_eq!(config.on_host("db2").expect("resolves").get("name"), Some("db2"));
+    assert_eq!(config.main_file().path, DEFAULTS);
+    let expected = "# ETCD_NAME=\"default\"\nETCD_NAME=\"n1\"\nETCD_DATA_DIR=\"\"\n";
+    assert_eq!(edited(&config, &[("name", "n1"), ("data-dir", "")]), only(DEFAULTS, expected));
+    assert_eq!(edited(&member(&[(PACKAGED, DEBIAN)]), &[("name", "n1")]), only(DEFAULTS, "ETCD_NAME=\"n1\"\n"));
+}
+
+#[test]
+fn flags_in_a_variable_are_edited_there() {
+    let config = member(&[(PACKAGED, DEBIAN), (DEFAULTS, "DAEMON_ARGS=\"--log-level info --enable-v2\"")]);
+    let changes = [("log-level", "warn"), ("snapshot-count", "5"), ("enable-v2", ""), ("wal-dir", "/my wal")];
+    let expected = "DAEMON_ARGS=\"--log-level warn --snapshot-count=5 --wal-dir='/my wal'\"";
+    assert_eq!(edited(&config, &changes), only(DEFAULTS, expected));
+}
+
+#[test]
+fn a_flag_whose_value_is_a_variable_changes_through_the_variable() {
+    let conf = "/etc/etcd/etcd.conf";
+    let config = member(&[(PACKAGED, RPM), (conf, "#[Member]\r\nETCD_DATA_DIR=\"a.etcd\"\r\nETCD_NAME=\"a\"")]);
+    assert_eq!(config.path("data-dir").as_deref(), Some("/var/lib/etcd/a.etcd"));
+    assert_eq!(config.conflicts(), ["data-dir", "name"]);
+    let expected = "#[Member]\r\nETCD_DATA_DIR=\"a.etcd\"\r\nETCD_NAME=\"b\"\r\nETCD_LOG_LEVEL=\"warn\"\r\n";
+    assert_eq!(edited(&config, &[("name", "b"), ("log-level", "warn")]), only(conf, expected));
+}
+
+#[test]
+fn a_variable_that_two_flags_share_is_left_alone() {
+    let unit = "[Service]\nEnvironment=URL=http://a:1\nExecStart=/bin/etcd --listen-peer-urls=${URL} --x=${URL}\n";
+    let expected = unit.replace("urls=${URL}", "urls=http://b:1");
+    assert_eq!(edited(&member(&[(LOCAL, unit)]), &[("listen-peer-urls", "http://b:1")]), only(LOCAL, &expected));
+}
+
+#[test]
+fn kubespray_and_autobase_keep_their_quoting_and_their_other_variables() {
+    let unit = "[Service]\nUser=root\nEnvironmentFile=/etc/etcd.env\nExecStart=/usr/local/bin/etcd\n";
+    for quote in ["", "\""] {
+        let text = format!("ETCD_NAME={quote}a{quote}\n\n# CLI\nETCDCTL_KEY={quote}/k.pem{quote}\n");
+        let config = member(&[(LOCAL, unit), ("/etc/etcd.env", &text)]);
+        assert_eq!((config.settings().len(), config.tool("etcdutl").as_str()), (1, "/usr/local/bin/etcdutl"));
+        let expected = format!("{}ETCD_PEER_CERT_FILE={quote}/p{quote}\n", text.replacen('a', "b", 1));
+        assert_eq!(edited(&config, &[("name", "b"), ("peer-cert-file", "/p")]), only("/etc/etcd.env", &expected));
+    }
+    assert_eq!(try_member(&[(LOCAL, unit)]), Err("/etc/etcd.env not found".into()));
+}
+
+#[test]
+fn pigsty_has_nested_tls_settings_and_its_file_disables_flags_and_variables() {
+    let unit =
+        "[Service]\nEnvironment=ETCD_NAME=x HOME=/\nExecStart=/usr/bin/etcd --config-file /e.yml --log-level=info\n";
+    let yaml = "---\nname: e1\nauto-compaction-retention: 24h\nenable-v2: no\npeer-transport-security:\n  cert-file: /a\n  \
+                key-file: /b\n";
+    let config = member(&[(LOCAL, unit), ("/e.yml", yaml)]);
+    let found = ["name", "log-level", "peer-cert-file", "cert-file", "enable-v2"].map(|name| config.get(name));
+    assert_eq!(found, [Some("e1"), None, Some("/a"), None, Some("false")]);
+    assert_eq!(config.ignored(), ["ETCD_NAME=x", "--log-level=info"]);
+    let changes = [("auto-compaction-retention", "0"), ("peer-cert-file", "/c"), ("peer-key-file", "")];
+    let expected = yaml.replace("24h", "'0'").replace("/a\n  key-file: /b", "/c");
+    assert_eq!(edited(&config, &changes), only("/e.yml", &expected));
+}
+
+#[test]
+fn flags_are_edited_in_a_local_unit_and_copied_from_a_packaged_one() {
+    let changes = [("name", "n2"), ("log-level", "warn"), ("client-cert-auth", "false"), ("data-dir", "")];
+    let command = "ExecStart=/opt/etcd/etcd \\\n  --name n2 \\\n  # --log-level=debug \\\n  --client-cert-auth=false \\\n  \
+                   --log-level=warn\n";
+    let expected = format!("[Service]\n{command}Restart=always\n[Install]\nWantedBy=multi-user.target\n");
+    assert_eq!(edited(&member(&[(LOCAL, FLAGS)]), &changes), only(LOCAL, &expected));
+    let overridden = edited(&member(&[(PACKAGED, FLAGS)]), &changes);
+    assert_eq!((overridden.len(), overridden[0].0.as_str()), (1, OVERRIDE));
+    assert!(overridden[0].1.ends_with(&format!("[Service]\nExecStart=\n{command}")), "{overridden:?}");
+}
+
+#[test]
+fn drop_ins_apply_in_the_order_of_their_names_and_environment_files_win() {
+    let late = ("/etc/systemd/system/etcd.service.d/20.conf", "[Service]\nEnvironment=ETCD_NAME=late ETCD_A=1\n");
+    let reset =
+        ("/usr/lib/systemd/system/etcd.service.d/10.conf", "[Service]\nEnvironment=\nUnsetEnvironment=ETCD_B\n");
+    let config = member(&[(PACKAGED, DEBIAN), late, reset, (DEFAULTS, "ETCD_NAME=file\nETCD_B=1\nexport ETCD_C=1\n")]);
+    assert_eq!(*config.settings(), BTreeMap::from([("a".to_owned(), "1".to_owned()), ("name".into(), "file".into())]));
+    assert_eq!(edited(&config, &[("a", "2")]), only(late.0, &late.1.replace("A=1", "A=2")));
+}
+
+#[test]
+fn a_value_stays_text() {
+    let config = member(&[(LOCAL, "[Service]\nExecStart=/bin/sh -c \"exec /bin/etcd --name=a\"\n")]);
+    for value in ["$(id)", "`id`", "a\nExecStartPre=/bin/id"] {
+        assert!(config.with(&[("name", Some(value.into()))]).is_err(), "{value}");
+    }
+    assert!(edited(&config, &[("name", "a; id %H")])[0].1.contains("--name='a; id %%H'\""));
+}
+
+#[test]
+fn private_variables_appear_in_no_action_and_survive_a_write() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("etcd.env").display().to_string();
+    let text = "#TOKEN=s3cret\nETCDCTL_USER=root:s3cret\r\nETCD_NAME=a\nexport KEY='s3cret\n\ns3cret'\nETCD_X_PASSWORD=s3cret\n";
+    std::fs::write(&path, text).expect("written");
+    let unit = format!("[Service]\nEnvironment=ETCD_A=1 DSN=s3cret\nEnvironmentFile={path}\nExecStart=/bin/etcd\n");
+    let before = member(&[(LOCAL, &unit), (&path, text)]);
+    let after = before.with(&[("name", Some("b".into())), ("a", Some("2".into()))]).expect("the changes apply");
+    let portable: Vec<String> = after.files().iter().map(|file| after.portable_text(file)).collect();
+    let shown = format!("{:?} {portable:?} {:?}", after.write(&before, "tok"), after.settings());
+    assert!(!shown.contains("s3cret"), "{shown}");
+    assert_eq!(before.private_variables(), ["DSN", "ETCDCTL_USER", "ETCD_X_PASSWORD"]);
+    // Twice, as after a crash.
+    for action in [after.overwrite(&before), after.overwrite(&before)].concat() {
+        match action.effect {
+            Effect::PutFile { path: staged, content, .. } if staged.starts_with(&path) => {
+                std::fs::write(staged, content).expect("written");
+            }
+            Effect::Run(run) if run.argv.last() == Some(&path) => {
+                assert!(
+                    std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).status().expect("runs").success()
+                );
+            }
+            other => panic!("only the environment file changes: {other:?}"),
+        }
+    }
+    assert_eq!(std::fs::read_to_string(&path).expect("read"), text.replace("NAME=a", "NAME=b") + "ETCD_A=2\n");
+}
+
+#[test]
+fn a_link_is_written_at_its_target_and_only_a_unit_needs_a_reload() {
+    let mut linked = MemberConfig::of_yaml("name: a\n");
+    linked.files[2].path = "/srv/etcd.yaml".into();
+    let renamed = |config: &MemberConfig| config.with(&[("name", Some("b".into()))]).expect("the change applies");
+    let part = format!("{:?}", renamed(&linked).write(&linked, "tok"));
+    assert!(part.contains("srv%etcd.yaml") && !part.contains(CONF_PATH) && !part.contains("daemon-reload"), "{part}");
+    let packaged = member(&[(PACKAGED, FLAGS)]);
+    assert_eq!(packaged.write(&packaged, "tok"), crate::steps::Part::default());
+    let back = format!("{:?}", packaged.overwrite(&renamed(&packaged)));
+    assert!(back.contains(&format!("\"rm\", \"-f\", \"{OVERRIDE}\"")) && back.contains("daemon-reload"), "{back}");
+}

@@ -1,0 +1,95 @@
+//! Turns the difference between two configurations into actions on the host.
+
+use super::{ConfigFile, FileRole, MemberConfig, text};
+use crate::{
+    effect::{Action, Condition, Effect, Run},
+    steps::{Part, files, service, undo_dir},
+};
+
+/// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is taken from the old file: the next line there
+/// that starts with the same text.
+const MERGE: &str = r#"set -eu
+trap 'rm -f -- "$1.quorate-new" "$1.quorate-edit"' EXIT
+cp --archive -- "$1" "$1.quorate-new"
+OLD=$1 awk '!sub(/<hidden>$/, "") { print; next }
+{ while ((getline line < ENVIRON["OLD"]) > 0) if (substr(line, 1, length($0)) == $0) { print line; next }
+  print ENVIRON["OLD"] " has changed: " $0 " not found" > "/dev/stderr"; exit 1 }' "$1.quorate-edit" >"$1.quorate-new"
+sync -- "$1.quorate-new"
+mv -T -- "$1.quorate-new" "$1""#;
+
+/// The marker that an operation leaves instead of a copy when it creates `path`.
+pub(super) fn absent_marker(path: &str, token: &str) -> String {
+    format!("{}.absent", files::kept_path(path, token))
+}
+
+impl MemberConfig {
+    /// Changes the host from `before` to this configuration, and keeps copies for the rollback. Empty if nothing differs.
+    pub fn write(&self, before: &Self, token: &str) -> Part {
+        self.changes_from(before, |file| match before.file(&file.path) {
+            Some(_) => files::keep(&file.path, token),
+            None => created(file, token),
+        })
+    }
+
+    /// A later write in the same operation. It keeps no copy, so it may change only files that [`Self::write`] has changed.
+    pub fn overwrite(&self, previous: &Self) -> Vec<Action> {
+        self.changes_from(previous, |_| Part::default()).actions
+    }
+
+    fn changes_from(&self, before: &Self, keep: impl Fn(&ConfigFile) -> Part) -> Part {
+        let (mut part, mut reload) = (Part::default(), false);
+        for file in &self.files {
+            let old = before.file(&file.path);
+            if old.is_none_or(|old| (&old.text, &old.ownership) != (&file.text, &file.ownership)) {
+                part = part.then(keep(file)).then(self.put(file, old.map(|old| before.public_text(old))));
+                reload |= file.is_unit();
+            }
+        }
+        for old in before.files.iter().filter(|old| self.file(&old.path).is_none()) {
+            part = part.then(keep(old)).then(Part::run(Run::new(["rm", "-f", &old.path])));
+            reload |= old.is_unit();
+        }
+        if reload { service::reload_around(part) } else { part }
+    }
+
+    fn put(&self, file: &ConfigFile, before: Option<String>) -> Part {
+        let put = |path: &str, content: String| {
+            let files::Ownership { owner, group, mode } = file.ownership.clone();
+            Action::from(Effect::PutFile { path: path.into(), owner, group, mode, content, before: before.clone() })
+        };
+        let (public, staged) = (self.public_text(file), format!("{}.quorate-edit", file.path));
+        let (actions, undo) = if before.is_none() {
+            let directory = Run::new(["mkdir", "--parents", "--mode=0755", text::directory(&file.path)]);
+            (vec![directory.into(), put(&file.path, self.portable_text(file))], Vec::new())
+        } else if public == file.text {
+            (vec![put(&file.path, public)], Vec::new())
+        } else {
+            let merge = Run::new(["/bin/sh", "-c", MERGE, "sh", &file.path]);
+            (vec![put(&staged, public), merge.into()], vec![Run::new(["rm", "-f", &staged]).into()])
+        };
+        Part { actions, undo }
+    }
+
+    /// The same configuration with another owner and mode for the main file.
+    #[must_use]
+    pub fn with_main_ownership(mut self, ownership: &files::Ownership) -> Self {
+        let main = self.main_file().path.clone();
+        self.files.iter_mut().filter(|file| file.path == main).for_each(|file| file.ownership = ownership.clone());
+        self
+    }
+}
+
+/// Records that `file` did not exist. The rollback removes it.
+fn created(file: &ConfigFile, token: &str) -> Part {
+    let actions = vec![
+        Run::new(["install", "-d", "-m", "0700", &undo_dir(token)]).into(),
+        Run::new(["touch", &absent_marker(&file.path, token)]).into(),
+    ];
+    let mut undo = vec![Run::new(["rm", "-f", &file.path]).into()];
+    if file.role == FileRole::DropIn {
+        let directory = text::directory(&file.path);
+        let remove = Run::new(["rmdir", "--ignore-fail-on-non-empty", directory]);
+        undo.push(Action::from(remove).unless(Condition::absent(directory)));
+    }
+    Part { actions, undo }
+}

@@ -1,0 +1,208 @@
+//! etcd's YAML configuration file. A YAML library reads it. Edits are made line by line, to keep comments and order.
+
+use super::text::{double_quoted, insert_line, is_plain, lines, newline, splice};
+use std::{collections::BTreeMap, ops::Range};
+use yaml_serde::Value;
+
+const CLIENT: &str = "client-transport-security";
+const PEER: &str = "peer-transport-security";
+/// The TLS settings are nested: key, flag for clients, flag for peers.
+const TLS: [(&str, &str, &str); 9] = [
+    ("cert-file", "cert-file", "peer-cert-file"),
+    ("key-file", "key-file", "peer-key-file"),
+    ("client-cert-file", "client-cert-file", "peer-client-cert-file"),
+    ("client-key-file", "client-key-file", "peer-client-key-file"),
+    ("client-cert-auth", "client-cert-auth", "peer-client-cert-auth"),
+    ("trusted-ca-file", "trusted-ca-file", "peer-trusted-ca-file"),
+    ("auto-tls", "auto-tls", "peer-auto-tls"),
+    ("allowed-cn", "client-cert-allowed-cn", "peer-cert-allowed-cn"),
+    ("allowed-hostname", "client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
+];
+/// Strings whose values can look like a number or a boolean.
+const STRINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compaction-retention", "proxy"];
+/// Comma-separated as flags, sequences in YAML.
+const LISTS: [&str; 4] = ["log-outputs", "cipher-suites", "allowed-cn", "allowed-hostname"];
+
+/// The section and key of a nested setting.
+fn nested(name: &str) -> Option<(&'static str, &'static str)> {
+    TLS.into_iter().find_map(|(key, client, peer)| {
+        (name == client).then_some((CLIENT, key)).or((name == peer).then_some((PEER, key)))
+    })
+}
+
+/// The settings by flag name. Empty values are included.
+pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
+    // A map instead of `Value`, which rejects a repeated key. etcd uses the last one.
+    let top: Option<BTreeMap<String, Value>> = yaml_serde::from_str(text).map_err(|error| error.to_string())?;
+    let top = top.unwrap_or_default();
+    // etcd ignores a TLS setting outside its section.
+    let flat = top.iter().filter(|(key, _)| ![CLIENT, PEER].contains(&key.as_str()) && nested(key).is_none());
+    let mut settings: BTreeMap<String, String> = flat.map(|(key, value)| (key.clone(), flatten(value))).collect();
+    for (key, client, peer) in TLS {
+        for (section, name) in [(CLIENT, client), (PEER, peer)] {
+            settings.extend(top.get(section).and_then(|keys| keys.get(key)).map(|value| (name.into(), flatten(value))));
+        }
+    }
+    for (_, value) in settings.iter_mut().filter(|(name, _)| !STRINGS.contains(&name.as_str())) {
+        if let Some(boolean) = boolean(value) {
+            *value = boolean.to_string();
+        }
+    }
+    Ok(settings)
+}
+
+/// etcd reads YAML 1.1, which has more booleans than the library here.
+fn boolean(word: &str) -> Option<bool> {
+    match word.to_lowercase().as_str() {
+        "y" | "yes" | "on" => Some(true),
+        "n" | "no" | "off" => Some(false),
+        _ => None,
+    }
+}
+
+fn flatten(value: &Value) -> String {
+    match value {
+        Value::Bool(value) => value.to_string(),
+        Value::Number(value) => value.to_string(),
+        Value::String(value) => value.trim().to_owned(),
+        Value::Sequence(items) => items.iter().map(flatten).collect::<Vec<_>>().join(","),
+        // No flag has this form, and it can contain a password.
+        Value::Mapping(entries) if !entries.is_empty() => "{…}".into(),
+        _ => String::new(),
+    }
+}
+
+/// A key of a block mapping.
+struct Entry<'t> {
+    key: &'t str,
+    indent: &'t str,
+    /// The value on the key's line, without a comment. It starts after the colon.
+    inline: Range<usize>,
+    /// The lines below that belong to the key.
+    below: Range<usize>,
+    start: usize,
+}
+
+/// The entries of the mapping in `range`.
+fn entries(text: &str, range: Range<usize>) -> Vec<Entry<'_>> {
+    let mut entries: Vec<Entry> = Vec::new();
+    for (at, line) in lines(&text[range.clone()]) {
+        let (start, body) = (range.start + at, line.trim_start());
+        let (indent, end) = (&line[..line.len() - body.len()], start + line.len());
+        if body.is_empty() || body.starts_with('#') || body.starts_with("---") {
+            continue;
+        }
+        if let Some(last) = entries.last_mut().filter(|last| indent.len() > last.indent.len() || body.starts_with('-'))
+        {
+            last.below.end = end;
+        } else if let Some((key, value)) = line.split_once(':') {
+            let inline = start + key.len() + 1..start + key.len() + 1 + without_comment(value).len();
+            entries.push(Entry { key: key.trim().trim_matches(['"', '\'']), indent, inline, below: end..end, start });
+        }
+    }
+    entries
+}
+
+fn without_comment(value: &str) -> &str {
+    let body = value.trim_start();
+    let closing = ['"', '\''].into_iter().find_map(|quote| body.strip_prefix(quote)?.find(quote));
+    let from = closing.map_or(0, |closing| value.len() - body.len() + closing + 2);
+    value[..value[from..].find(" #").map_or(value.len(), |at| from + at)].trim_end()
+}
+
+/// Sets or removes a setting.
+pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
+    let Some((section, key)) = nested(name) else { return edit_in(text, 0..text.len(), "", name, value) };
+    let Some(entry) = entries(text, 0..text.len()).into_iter().rfind(|entry| entry.key == section) else {
+        let text = insert_line(text, text.len(), &format!("{section}:"));
+        return edit_in(&text, text.len()..text.len(), "  ", key, value);
+    };
+    if entry.inline.is_empty() {
+        return edit_in(text, entry.below, "  ", key, value);
+    }
+    // The section is written as `{…}` or `null`. Convert it to a block.
+    let mut block = splice(text, entry.inline.start..entry.below.end, newline(text));
+    let at = entry.inline.start + newline(text).len();
+    let mut settings = parse(text).unwrap_or_default();
+    settings.insert(name.into(), value.unwrap_or_default().into());
+    for (name, value) in settings.iter().rev().filter(|(_, value)| !value.is_empty()) {
+        if let Some((_, key)) = nested(name).filter(|(of, _)| *of == section) {
+            block = edit_in(&block, at..at, "  ", key, Some(value));
+        }
+    }
+    block
+}
+
+fn edit_in(text: &str, mapping: Range<usize>, indent: &str, key: &str, value: Option<&str>) -> String {
+    let entries = entries(text, mapping.clone());
+    let mut matching = entries.iter().rev().filter(|entry| entry.key == key);
+    let Some(value) = value else {
+        return matching.fold(text.to_owned(), |text, entry| splice(&text, entry.start..entry.below.end, ""));
+    };
+    match matching.next() {
+        Some(entry) => {
+            let scalar = scalar(key, value, text[entry.inline.clone()].trim_start());
+            splice(&splice(text, entry.below.clone(), ""), entry.inline.clone(), &format!(" {scalar}"))
+        }
+        None => {
+            let indent = entries.first().map_or(indent, |first| first.indent);
+            insert_line(text, mapping.end, &format!("{indent}{key}: {}", scalar(key, value, "")))
+        }
+    }
+}
+
+/// The value in the type that etcd expects. A string keeps the quoting style of `old`.
+fn scalar(key: &str, value: &str, old: &str) -> String {
+    let single_quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
+    if LISTS.contains(&key) {
+        return format!("[{}]", value.split(',').map(single_quoted).collect::<Vec<_>>().join(", "));
+    }
+    let read = yaml_serde::from_str::<Value>(value).ok();
+    let typed = matches!(read, Some(Value::Bool(_) | Value::Number(_))) && !STRINGS.contains(&key);
+    let ambiguous = boolean(value).is_some() || value.chars().all(|c| c.is_ascii_digit() || "_:.".contains(c));
+    let plain = is_plain(value) && !ambiguous && matches!(read, Some(Value::String(_)));
+    match old.chars().next() {
+        _ if typed => value.to_owned(),
+        Some('"') => double_quoted(value),
+        Some(first) if first != '\'' && plain => value.to_owned(),
+        _ => single_quoted(value),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_keeps_its_style_and_comment_and_has_the_type_that_etcd_expects() {
+        for (before, name, value, after) in [
+            ("name: a # mine\r\nx: 1", "name", "b", "name: b # mine\r\nx: 1"),
+            ("name: \"a #1\"\n", "name", "b", "name: \"b\"\n"),
+            ("name: a\n", "name", "no", "name: 'no'\n"),
+            ("name: a\nname: b\n", "name", "c", "name: a\nname: c\n"),
+            ("name: # none\n", "name", "b", "name: 'b' # none\n"),
+            ("x: 1", "snapshot-count", "5", "x: 1\nsnapshot-count: 5\n"),
+            ("", "auto-compaction-retention", "0", "auto-compaction-retention: '0'\n"),
+            ("initial-cluster: >\n  a=x,\n  b=y\n\nx: 1\n", "initial-cluster", "c=z", "initial-cluster: c=z\n\nx: 1\n"),
+            ("log-outputs:\n- a\n", "log-outputs", "b,c", "log-outputs: ['b', 'c']\n"),
+        ] {
+            assert_eq!(edit(before, name, Some(value)), after);
+            assert_eq!(parse(after).expect("valid")[name], value);
+        }
+    }
+
+    #[test]
+    fn tls_settings_are_nested() {
+        let set = |text: &str| edit(text, "peer-client-cert-auth", Some("true"));
+        assert_eq!(set("x: 1"), "x: 1\npeer-transport-security:\n  client-cert-auth: true\n");
+        assert_eq!(
+            set("peer-transport-security:\n    # c\n    cert-file: /a\n\nx: 1\n"),
+            "peer-transport-security:\n    # c\n    cert-file: /a\n    client-cert-auth: true\n\nx: 1\n"
+        );
+        assert_eq!(
+            set("peer-transport-security: {cert-file: /a}\nx: 1\n"),
+            "peer-transport-security:\n  cert-file: '/a'\n  client-cert-auth: true\nx: 1\n"
+        );
+        assert_eq!(parse("cert-file: /a\n"), Ok(BTreeMap::new()), "etcd ignores it at the top level");
+    }
+}
