@@ -31,10 +31,12 @@ pub(crate) fn ChangeMember() -> AnyView {
     at_once((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back)
 }
 
-/// `member` is an id, or `all` for those that have no favourite; for `finish_removal` it is the task's, for `return_from_restore` a token.
+/// `member` is an id, or `all` for those that have no favourite; for `finish_removal` it is the task's, for `return_from_restore` a token,
+/// and for `set_authentication` `on` or `off`.
 fn request(kind: OperationKind, cluster: &str, member: &str) -> PlanRequest {
     let params = match (kind, member) {
         (OperationKind::FinishRemoval, task) => json!({ "task": task }),
+        (OperationKind::SetAuthentication, state) => json!({ "cluster": cluster, "enabled": state != "off" }),
         (_, "all") => json!({ "cluster": cluster }),
         (OperationKind::ReturnFromRestore, token) => json!({ "cluster": cluster, "restored": token }),
         (OperationKind::RollingRestart, id) => json!({ "cluster": cluster, "members": [id] }),

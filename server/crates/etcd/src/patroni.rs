@@ -6,7 +6,7 @@ use crate::{
     error::EtcdError,
     kv::{Range, RangeEnd},
 };
-use quorate_domain::patroni::PatroniScope;
+use quorate_domain::patroni::{PatroniNode, PatroniScope};
 use serde::Deserialize;
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,6 +15,8 @@ const DEFAULT_NAMESPACE: &str = "/service/";
 const KEYS: i64 = 10_000;
 /// The most scopes that are read.
 const SCOPES: usize = 50;
+/// The most nodes that are read per scope.
+const NODES: i64 = 100;
 
 /// The dynamic configuration, with Patroni's defaults for what it leaves out.
 #[derive(Deserialize)]
@@ -71,6 +73,24 @@ impl MemberClient {
             }
         }
         Ok(scopes)
+    }
+
+    /// The running nodes of a scope.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {
+        let prefix = format!("{}members/", scope.prefix());
+        let end = RangeEnd::of_prefix(prefix.as_bytes());
+        let reply = self.range(&Range { end, limit: NODES, ..Range::of(prefix.as_str()) }, deadline).await?;
+        let nodes = reply.pairs.iter().map(|pair| {
+            let registration: serde_json::Value = serde_json::from_slice(&pair.value).unwrap_or_default();
+            PatroniNode {
+                name: String::from_utf8_lossy(pair.key.get(prefix.len()..).unwrap_or_default()).into_owned(),
+                version: registration["version"].as_str().and_then(|version| version.parse().ok()),
+            }
+        });
+        Ok(nodes.collect())
     }
 
     /// Counts first, because etcd reads the values even for a keys-only listing.

@@ -30,7 +30,7 @@ async fn soak_death_after_each_log_entry_of_an_install() {
 
 impl Site {
     /// Sends what the console may not live to answer.
-    async fn tell(&self, path: &str, body: &Value) {
+    pub(super) async fn tell(&self, path: &str, body: &Value) {
         let url = self.app.url(&format!("/api/v1{path}"));
         let sent = reqwest::Client::new().post(url).bearer_auth(self.app.token()).json(body).send().await;
         if let Ok(answer) = sent {
@@ -38,7 +38,7 @@ impl Site {
         }
     }
 
-    async fn newest(&self, kind: &str) -> String {
+    pub(super) async fn newest(&self, kind: &str) -> String {
         let operations = self.app.get("/operations").await;
         text(&operations.as_array().expect("rows").iter().find(|row| row["kind"] == kind).expect("one")["id"])
     }

@@ -1,0 +1,100 @@
+//! The Security tab. The browser requests each panel's data separately, so an unreachable member delays only the panels that need it.
+
+mod authority;
+mod certificates;
+mod connect;
+mod roles;
+mod users;
+
+pub(super) use certificates::overview_warning;
+
+use super::below_head;
+use crate::{
+    components::{dialog::open_while, sure::Sure, task::Task, toast::Toasts},
+    data::Boxed,
+    error::AppError,
+    live::ClusterSignal,
+    rpc,
+    session::Session,
+};
+use leptos::prelude::*;
+use quorate_domain::{Action, ClusterId};
+
+/// The page.
+#[component]
+pub(crate) fn Security() -> AnyView {
+    below_head(panels)
+}
+
+fn panels(view: ClusterSignal) -> AnyView {
+    let id = view.with_untracked(|v| v.id.clone());
+    let admin = Session::get().may_in(Some(&id), Action::RunDangerous);
+    let pki = Fetched::new(&id, rpc::security::cluster_pki);
+    let served = Fetched::new(&id, rpc::security::certificates);
+    view! {
+        {certificates::panel(view.clone(), served, admin)}
+        {authority::panel(view.clone(), pki, served.reload, admin)}
+        {admin.then(|| users::panels(&id))}
+        {connect::panel(view, pki.value, admin)}
+    }
+    .boxed()
+}
+
+/// Data of a cluster that is requested once the page is live.
+struct Fetched<T: 'static> {
+    cluster: StoredValue<ClusterId>,
+    value: RwSignal<Option<T>>,
+    task: Task,
+    reload: Callback<()>,
+}
+
+impl<T> Clone for Fetched<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Fetched<T> {}
+
+impl<T: Send + Sync + 'static> Fetched<T> {
+    fn new<F: Future<Output = Result<T, AppError>> + 'static>(id: &ClusterId, request: fn(ClusterId) -> F) -> Self {
+        let (cluster, value, task) = (StoredValue::new(id.clone()), RwSignal::new(None), Task::new());
+        let reload = Callback::new(move |()| {
+            task.run(move || {
+                let answer = request(cluster.get_value());
+                async move {
+                    let _ = value.try_set(Some(answer.await?));
+                    Ok(())
+                }
+            });
+        });
+        Effect::new(move |_| {
+            reload.try_run(());
+        });
+        Self { cluster, value, task, reload }
+    }
+}
+
+/// Asks before the object named in `target` is deleted. `what` is its kind, such as "user".
+fn confirm_deletion<F: Future<Output = Result<(), AppError>> + 'static>(
+    target: RwSignal<Option<String>>,
+    what: &'static str,
+    consequence: &'static str,
+    delete: impl Fn(String) -> F + Copy + Send + Sync + 'static,
+) -> AnyView {
+    let (open, task, toasts) = (open_while(target), Task::new(), Toasts::get());
+    let title = Signal::derive(move || format!("Delete {what} {}?", target.get().unwrap_or_default()));
+    let on_yes = Callback::new(move |()| {
+        let name = target.get_untracked().unwrap_or_default();
+        task.run(move || {
+            let (deleted, done) = (delete(name.clone()), format!("Deleted {what} {name}"));
+            async move {
+                deleted.await?;
+                let _ = open.try_set(false);
+                toasts.say(done);
+                Ok(())
+            }
+        });
+    });
+    view! { <Sure open=open title=title yes="Delete" task=task on_yes=on_yes><p>{consequence}</p></Sure> }.boxed()
+}

@@ -1,0 +1,205 @@
+//! The cluster's CA, automatic renewal, and member certificates that were issued elsewhere.
+
+use super::{
+    Fetched,
+    certificates::{date, status_cell},
+    confirm_deletion,
+};
+use crate::{
+    clock::Clock,
+    components::{
+        button::{Button, Look, link_button},
+        dialog::Dialog,
+        facts::fact_list,
+        field::{CheckBox, Field, TextArea},
+        form::{form, yes_or_cancel},
+        problem::ProblemBox,
+        table::{Cell, Column, DataTable, Row, RowAction},
+        task::Task,
+        toast::Toasts,
+    },
+    data::{Boxed, memo},
+    kinds,
+    live::ClusterSignal,
+    rpc,
+    session::SecretInput,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    Timestamp,
+    cluster::Scheme,
+    operation::OperationKind,
+    pki::{CertificateInfo, ClusterPki},
+};
+
+const COLUMNS: [Column; 5] = [
+    Column::text("Member"),
+    Column::text("Status"),
+    Column::text("Expiry"),
+    Column::plain("Valid for"),
+    Column::actions(),
+];
+const KEY_HINT: &str = "Unencrypted PEM, RSA or ECDSA. The console stores it encrypted and never shows it.";
+
+/// `changed` runs after a CA was imported.
+pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, changed: Callback<()>, admin: bool) -> AnyView {
+    let tls = memo(move || view.with(|v| v.scheme == Scheme::Https));
+    let (importing, uploading) = (RwSignal::new(false), RwSignal::new(false));
+    let rotate = kinds::path(&pki.cluster.get_value(), OperationKind::RotateCa, None);
+    let actions = admin.then(|| {
+        view! {
+            <Button label="Import CA…" on_press=Callback::new(move |()| importing.set(true))/>
+            <Button label="Upload member certificate…" on_press=Callback::new(move |()| uploading.set(true))/>
+            {move || tls.get().then(|| link_button(Look::Plain, rotate.clone(), "Rotate CA…"))}
+        }
+        .boxed()
+    });
+    let summary = move || pki.value.with(|stored| stored.as_ref().map(|stored| summary(stored, tls.get())));
+    view! {
+        <section class="panel" aria-label="Certificate authority">
+            <div class="panel-head">
+                <h2>"Certificate authority"</h2>
+                <div class="page-actions">{actions}</div>
+            </div>
+            <ProblemBox problem=pki.task.problem/>
+            {move || summary()}
+            {admin.then(|| renewal_switch(pki))}
+            {supplied(pki, admin)}
+        </section>
+        <Dialog open=importing title="Import a CA">{import_form(pki, importing, changed)}</Dialog>
+        <Dialog open=uploading title="Upload a member certificate">{upload_form(pki, uploading)}</Dialog>
+    }
+    .boxed()
+}
+
+fn summary(pki: &ClusterPki, tls: bool) -> AnyView {
+    let describe = |ca: &CertificateInfo| Cell::Text(format!("{}, until {}", ca.subject, date(ca.not_after)));
+    let mut facts = Vec::new();
+    if let Some(ca) = &pki.current {
+        facts.push(("CA", describe(ca)));
+        facts.push((
+            "Origin",
+            Cell::Text(if ca.issued_by_console { "Created by the console" } else { "Imported" }.into()),
+        ));
+        facts.push(("SHA-256", Cell::Id(ca.fingerprint.clone())));
+        facts.push(("Automatic renewal", Cell::Text(if pki.auto_renew { "On" } else { "Off" }.into())));
+    }
+    facts.extend(pki.next.as_ref().map(|ca| ("Next CA", describe(ca))));
+    let missing = pki.current.is_none().then_some(if tls {
+        "The console does not have the key of this cluster's CA, so it cannot issue or renew certificates. Import the CA, \
+         upload a certificate for each member, or rotate to a new CA."
+    } else {
+        "The console creates a CA when you enable TLS. To use your own CA or an intermediate, import it first."
+    });
+    view! {
+        {missing.map(|text| view! { <p class="muted">{text}</p> }.boxed())}
+        {(!facts.is_empty()).then(|| fact_list(facts))}
+    }
+    .boxed()
+}
+
+fn renewal_switch(pki: Fetched<ClusterPki>) -> AnyView {
+    let task = Task::new();
+    let state = memo(move || pki.value.with(|p| p.as_ref().filter(|p| p.current.is_some()).map(|p| p.auto_renew)));
+    let (shown, on) = (memo(move || state.get().is_some()), move || state.get() == Some(true));
+    let switch = Callback::new(move |()| {
+        let wanted = state.get_untracked() != Some(true);
+        task.run(move || async move {
+            let _ = pki.value.try_set(Some(rpc::security::set_auto_renew(pki.cluster.get_value(), wanted).await?));
+            Ok(())
+        });
+    });
+    let label = Signal::derive(move || format!("{} automatic renewal", if on() { "Disable" } else { "Enable" }));
+    let button =
+        move || view! { <div class="form-actions"><Button label=label busy=task.busy on_press=switch/></div> }.boxed();
+    view! {
+        {move || shown.get().then(&button)}
+        <ProblemBox problem=task.problem/>
+    }
+    .boxed()
+}
+
+fn supplied(pki: Fetched<ClusterPki>, admin: bool) -> AnyView {
+    let (clock, deleting) = (Clock::get(), RwSignal::new(None));
+    let rows =
+        memo(move || pki.value.with(|p| p.as_ref().map(|p| supplied_rows(p, clock.now(), admin)).unwrap_or_default()));
+    let any = memo(move || rows.with(|rows| !rows.is_empty()));
+    let ask = Callback::new(move |(member, _): (String, &'static str)| deleting.set(Some(member)));
+    let delete = move |member: String| async move {
+        let _ =
+            pki.value.try_set(Some(rpc::security::delete_supplied_certificate(pki.cluster.get_value(), member).await?));
+        Ok(())
+    };
+    let table = move || {
+        view! {
+            <h3 class="panel-part">"Uploaded member certificates"</h3>
+            <DataTable caption="Uploaded member certificates" columns=&COLUMNS rows=rows on_action=ask/>
+        }
+        .boxed()
+    };
+    view! {
+        {confirm_deletion(deleting, "the certificate of", "The console forgets it and its key. The files on the member's host stay.", delete)}
+        {move || any.get().then(&table)}
+    }
+    .boxed()
+}
+
+fn supplied_rows(pki: &ClusterPki, now: Timestamp, admin: bool) -> Vec<Row> {
+    let row = |(member, certificate): (&String, &CertificateInfo)| Row {
+        key: member.clone(),
+        cells: vec![
+            Cell::Text(member.clone()),
+            status_cell(Some(certificate.validity(now))),
+            Cell::Text(date(certificate.not_after)),
+            Cell::text_or_dash(certificate.names.join(", ")),
+            Cell::Actions(admin.then_some(RowAction { id: "delete", label: "Delete…" }).into_iter().collect()),
+        ],
+    };
+    pki.supplied.iter().map(row).collect()
+}
+
+fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, changed: Callback<()>) -> AnyView {
+    let (certificate, key, rotation) =
+        (RwSignal::new(String::new()), RwSignal::new(String::new()), RwSignal::new(false));
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
+            let stored =
+                rpc::security::import_ca(id, certificate.get_untracked(), key, rotation.get_untracked()).await?;
+            let _ = (pki.value.try_set(Some(stored)), open.try_set(false), changed.try_run(()));
+            toasts.say("CA imported");
+            Ok(())
+        });
+    });
+    let fields = view! {
+        <p>"The console signs member and client certificates with this CA. The import changes no host."</p>
+        <TextArea label="CA certificate" name="ca_certificate" value=certificate error=task.field("certificate") hint="PEM. For an intermediate CA, append its chain."/>
+        <TextArea label="Private key" name="ca_key" value=key error=task.field("key") hint=KEY_HINT/>
+        <CheckBox label="Use it for the next CA rotation" name="ca_rotation" value=rotation/>
+    };
+    form(task, submit, fields.into_any(), yes_or_cancel("Import", task, open))
+}
+
+fn upload_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>) -> AnyView {
+    let [member, certificate, key] = [(); 3].map(|()| RwSignal::new(String::new()));
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
+            let member = member.get_untracked().trim().to_owned();
+            let stored = rpc::security::supply_certificate(id, member, certificate.get_untracked(), key).await?;
+            let _ = (pki.value.try_set(Some(stored)), open.try_set(false));
+            toasts.say("Certificate stored");
+            Ok(())
+        });
+    });
+    let fields = view! {
+        <p>"Use this if the CA key stays elsewhere. The console installs the certificate when you add or replace the \
+         member, or renew certificates."</p>
+        <Field label="Member name" name="certificate_member" value=member error=task.field("member") hint="An existing member, or the name of a member that you will add."/>
+        <TextArea label="Certificate" name="member_certificate" value=certificate error=task.field("certificate") hint="PEM, for server and client authentication. Append any intermediate CAs."/>
+        <TextArea label="Private key" name="member_key" value=key error=task.field("key") hint=KEY_HINT/>
+    };
+    form(task, submit, fields.into_any(), yes_or_cancel("Upload", task, open))
+}

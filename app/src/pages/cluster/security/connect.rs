@@ -1,0 +1,154 @@
+//! The Connect panel: a client certificate and configuration for common clients.
+
+use super::certificates::date;
+use crate::{
+    components::{
+        button::{Button, Look},
+        copy::CopyBox,
+        field::{Field, Select},
+        form::form,
+        icon::Icon,
+        task::Task,
+    },
+    data::{Boxed, memo},
+    live::ClusterSignal,
+    routes, rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    cluster::{ClusterView, MemberRole, MemberView, Scheme, client_url},
+    connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE},
+    pki::{ClientCertificate, ClusterPki, NewClientCertificate},
+};
+
+const ETCDCTL: &str = "etcdctl";
+const PATRONI: &str = "Patroni";
+const KUBE_APISERVER: &str = "kube-apiserver";
+
+pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admin: bool) -> AnyView {
+    let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
+    let [client, user, name, directory] =
+        [ETCDCTL, "", "", "/etc/etcd-client"].map(|text| RwSignal::new(text.to_owned()));
+    let cluster = memo(move || view.with(|v| (v.scheme == Scheme::Https, endpoints(v))));
+    let tls = memo(move || cluster.with(|(tls, _)| *tls));
+    let has_ca = move || pki.with(|pki| pki.as_ref().is_some_and(|pki| pki.current.is_some() || pki.next.is_some()));
+    let issues = memo(move || admin && tls.get() && has_ca());
+    // etcd's JSON gateway, which Patroni uses, refuses a certificate with a Common Name while authentication is enabled.
+    let user_in_certificate = memo(move || issues.get() && client.with(|client| client != PATRONI));
+    let configuration = memo(move || {
+        let (user, directory, (_, endpoints)) = (user.get(), directory.get(), cluster.get());
+        let login = (!user.trim().is_empty() && !user_in_certificate.get()).then(|| (user.trim(), "PASSWORD"));
+        let connection = Connection { endpoints: &endpoints, directory: directory.trim(), login };
+        match client.get().as_str() {
+            PATRONI => connection.patroni(),
+            KUBE_APISERVER => connection.kube_apiserver(),
+            _ => connection.etcdctl(),
+        }
+    });
+    let advice = move || match (client.get().as_str(), user_in_certificate.get()) {
+        (PATRONI, _) => {
+            "Put this section into the configuration of each node. With an etcd user, replace PASSWORD. Patroni's \
+             certificate must have no Common Name."
+        }
+        (KUBE_APISERVER, _) => {
+            "Add these flags. kube-apiserver cannot send a password: with authentication, it needs a \
+             certificate for a user with the role root."
+        }
+        (_, true) => {
+            "Run these commands in your shell. The certificate authenticates the etcd user without a password."
+        }
+        (_, false) => "Run these commands in your shell. With an etcd user, replace PASSWORD.",
+    };
+
+    let (task, issued) = (Task::new(), RwSignal::new(None));
+    let submit = Callback::new(move |()| {
+        if !issues.get_untracked() {
+            return;
+        }
+        let user = Some(user.get_untracked().trim().to_owned());
+        let user = user.filter(|user| user_in_certificate.get_untracked() && !user.is_empty());
+        let wanted = NewClientCertificate { name: name.get_untracked().trim().to_owned(), user };
+        task.run(move || {
+            let wanted = wanted.clone();
+            async move {
+                let certificate = rpc::security::issue_client_certificate(id.get_value(), wanted.clone()).await?;
+                let _ = issued.try_set(Some((wanted, certificate)));
+                Ok(())
+            }
+        });
+    });
+    let options: Vec<_> =
+        [ETCDCTL, PATRONI, KUBE_APISERVER].map(|client| (client.to_owned(), client.to_owned())).into();
+    let directory_field = move || {
+        view! { <Field label="Certificate directory" name="connect_directory" mono=true value=directory hint="On the client's host."/> }.boxed()
+    };
+    let name_field = move || {
+        view! { <Field label="Certificate name" name="connect_name" value=name error=task.field("name") hint="Identifies the client in the audit log."/> }.boxed()
+    };
+    let fields = view! {
+        <div class="form-grid">
+            <Select label="Client" name="connect_client" value=client options=options/>
+            <Field label="etcd user" name="connect_user" value=user error=task.field("user") hint="Required if authentication is enabled."/>
+            {move || tls.get().then(&directory_field)}
+            {move || issues.get().then(&name_field)}
+        </div>
+    };
+    let button =
+        move || view! { <Button label="Issue certificate" look=Look::Primary submit=true busy=task.busy/> }.boxed();
+    let buttons = view! { {move || issues.get().then(&button)} };
+    view! {
+        <section class="panel connect" aria-label="Connect">
+            <h2>"Connect"</h2>
+            {form(task, submit, fields.into_any(), buttons.into_any())}
+            <div role="status">{move || issued.get().map(|(wanted, certificate)| downloads(&wanted, &certificate))}</div>
+            <p class="muted">{move || advice()}</p>
+            {move || view! { <CopyBox text=configuration.get() what="Configuration"/> }.boxed()}
+        </section>
+    }
+    .boxed()
+}
+
+fn downloads(wanted: &NewClientCertificate, issued: &ClientCertificate) -> AnyView {
+    let link = |(file, pem): (&'static str, &String)| {
+        let href = format!("data:application/octet-stream,{}", routes::escape(pem));
+        view! { <a class="button" href=href download=file>{format!("Download {file}")}</a> }.boxed()
+    };
+    let links = [(CA_FILE, &issued.ca), (CERTIFICATE_FILE, &issued.certificate), (KEY_FILE, &issued.key)].map(link);
+    let identity =
+        wanted.user.as_ref().map_or("It has no Common Name".to_owned(), |user| format!("It authenticates as {user}"));
+    view! {
+        <div class="note tone-ok">
+            {Icon::Ok.view()}
+            <div>
+                <p class="note-title">{format!("Certificate issued for {}", wanted.name)}</p>
+                <p>{format!("{identity} and is valid until {}. Download the files now: the console does not keep the key.", date(issued.not_after))}</p>
+                <div class="form-actions">{Vec::from(links)}</div>
+            </div>
+        </div>
+    }
+    .boxed()
+}
+
+/// The voters' client URLs. The scheme is the cluster's, because members advertise `http` until `enable_tls` has finished.
+fn endpoints(view: &ClusterView) -> Vec<String> {
+    let endpoint = |member: &MemberView| {
+        let url = client_url(&member.client_urls, &member.peer_urls, None)?;
+        Some(format!("{}://{}", view.scheme.as_str(), url.split_once("://")?.1))
+    };
+    view.members.iter().filter(|member| member.role == MemberRole::Voter).filter_map(endpoint).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn endpoints_have_the_clusters_scheme_and_a_routable_address() {
+        let mut view = ClusterView { scheme: Scheme::Https, ..sample::view("demo", 2, 2) };
+        view.members[0].client_urls = vec!["http://127.0.0.1:4001".into(), "http://db1:2379".into()];
+        view.members[1].client_urls = vec!["https://0.0.0.0:2379".into()];
+        view.members[1].peer_urls = vec!["https://[fd00::2]:2380".into()];
+        assert_eq!(endpoints(&view), ["https://db1:2379", "https://[fd00::2]:2379"]);
+    }
+}

@@ -1,0 +1,169 @@
+//! etcd's roles and their permissions.
+
+use super::{
+    Fetched, confirm_deletion,
+    users::{DELETE, EDIT, dialog_title, name_taken},
+};
+use crate::{
+    components::{
+        button::{Button, Look},
+        dialog::{Dialog, open_while},
+        field::{Field, Select},
+        form::{form, yes_or_cancel},
+        keyed::keyed,
+        table::{Cell, Column, DataTable, Row},
+        task::Task,
+        toast::Toasts,
+    },
+    data::{Boxed, memo},
+    error::AppError,
+    rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    Problem,
+    etcd_auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, ROOT},
+    keys::Key,
+};
+
+const COLUMNS: [Column; 3] = [Column::text("Role"), Column::plain("Permissions"), Column::actions()];
+
+pub(super) fn panel(auth: Fetched<EtcdAuth>) -> AnyView {
+    // An empty name is a new role.
+    let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
+    let open = open_while(editing);
+    let rows =
+        memo(move || auth.value.with(|auth| auth.iter().flat_map(|auth| &auth.roles).map(row).collect::<Vec<_>>()));
+    let any = memo(move || rows.with(|rows| !rows.is_empty()));
+    let act = Callback::new(
+        move |(name, action): (String, &'static str)| {
+            if action == EDIT.id { editing.set(Some(name)) } else { deleting.set(Some(name)) }
+        },
+    );
+    let title = Signal::derive(move || dialog_title("role", editing.get().unwrap_or_default()));
+    let delete = move |name: String| async move {
+        rpc::security::delete_etcd_role(auth.cluster.get_value(), name).await?;
+        auth.reload.try_run(());
+        Ok(())
+    };
+    let table = move || match any.get() {
+        true => view! { <DataTable caption="etcd roles" columns=&COLUMNS rows=rows on_action=act/> }.boxed(),
+        false => view! { <p class="muted">"No roles."</p> }.boxed(),
+    };
+    view! {
+        <section class="panel" aria-label="Roles">
+            <div class="panel-head">
+                <h2>"Roles"</h2>
+                <Button label="Add role…" on_press=Callback::new(move |()| editing.set(Some(String::new())))/>
+            </div>
+            <Dialog open=open title=title>{role_form(auth, editing.get_untracked().unwrap_or_default(), open)}</Dialog>
+            {confirm_deletion(deleting, "role", "Its users lose its permissions immediately.", delete)}
+            {move || table()}
+        </section>
+    }
+    .boxed()
+}
+
+fn row(role: &EtcdRole) -> Row {
+    let (permissions, actions) = if role.name == ROOT {
+        ("all keys and administration".to_owned(), Vec::new())
+    } else {
+        (role.permissions.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "), vec![EDIT, DELETE])
+    };
+    let cells = vec![Cell::Text(role.name.clone()), Cell::text_or_dash(permissions), Cell::Actions(actions)];
+    Row { key: role.name.clone(), cells }
+}
+
+/// One permission in the form.
+#[derive(Clone)]
+struct Draft {
+    number: usize,
+    /// All keys, or a range from etcdctl: only its access can be edited. An empty `prefix` therefore never grants all keys.
+    fixed: Option<EtcdPermission>,
+    prefix: RwSignal<String>,
+    access: RwSignal<String>,
+}
+
+impl Draft {
+    fn new(number: usize, permission: Option<&EtcdPermission>) -> Self {
+        Self {
+            number,
+            fixed: permission.filter(|p| p.range_end.is_some() || p.key.is_empty()).cloned(),
+            prefix: RwSignal::new(permission.map(|p| p.key.to_string()).unwrap_or_default()),
+            access: RwSignal::new(permission.map_or(EtcdAccess::ReadWrite, |p| p.access).as_str().to_owned()),
+        }
+    }
+
+    fn permission(&self) -> Result<EtcdPermission, String> {
+        let chosen = self.access.get_untracked();
+        let access = EtcdAccess::ALL.into_iter().find(|access| access.as_str() == chosen).unwrap_or(EtcdAccess::Read);
+        match (self.fixed.clone(), self.prefix.get_untracked().parse::<Key>()) {
+            (Some(fixed), _) => Ok(EtcdPermission { access, ..fixed }),
+            (None, Ok(key)) if key.is_empty() => Err("Enter a prefix, or remove the permission".into()),
+            (None, Ok(key)) => Ok(EtcdPermission { key, range_end: None, access }),
+            (None, Err(error)) => Err(format!("Invalid prefix: {error}")),
+        }
+    }
+
+    fn view(&self, drafts: RwSignal<Vec<Self>>) -> AnyView {
+        let Self { number, prefix, access, .. } = *self;
+        let keys = match &self.fixed {
+            Some(fixed) => view! { <code>{fixed.keys()}</code> }.boxed(),
+            None => view! { <Field label="Prefix" name=format!("prefix_{number}") mono=true value=prefix placeholder="/service/"/> }.boxed(),
+        };
+        let options: Vec<_> =
+            EtcdAccess::ALL.map(|access| (access.as_str().to_owned(), access.as_str().to_owned())).into();
+        let remove = Callback::new(move |()| drafts.update(|all| all.retain(|draft| draft.number != number)));
+        view! {
+            <div class="permission">
+                {keys}
+                <Select label="Access" name=format!("access_{number}") value=access options=options/>
+                <Button label="Remove" look=Look::Bare on_press=remove/>
+            </div>
+        }
+        .boxed()
+    }
+}
+
+fn role_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
+    let new = existing.is_empty();
+    let first: Vec<Draft> = match auth.value.get_untracked().unwrap_or_default().role(&existing) {
+        Some(role) => role.permissions.iter().enumerate().map(|(number, p)| Draft::new(number, Some(p))).collect(),
+        None => vec![Draft::new(0, None)],
+    };
+    let (next, drafts, name) = (StoredValue::new(first.len()), RwSignal::new(first), RwSignal::new(existing));
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let add = move |permission: Option<EtcdPermission>| {
+        Callback::new(move |()| {
+            let draft = Draft::new(next.get_value(), permission.as_ref());
+            next.update_value(|next| *next += 1);
+            drafts.update(|all| all.push(draft));
+        })
+    };
+    let all_keys = EtcdPermission { key: Key::default(), range_end: None, access: EtcdAccess::Read };
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let name = if new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
+            if new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.role(&name).is_some())) {
+                return Err(name_taken("role"));
+            }
+            let permissions: Result<Vec<_>, _> = drafts.get_untracked().iter().map(Draft::permission).collect();
+            let permissions = permissions.map_err(|message| AppError(Problem::field("permissions", message)))?;
+            rpc::security::put_etcd_role(auth.cluster.get_value(), name, permissions).await?;
+            let _ = (open.try_set(false), auth.reload.try_run(()));
+            toasts.say("Role saved");
+            Ok(())
+        });
+    });
+    let error = task.field("permissions");
+    let fields = view! {
+        {new.then(|| view! { <Field label="Name" name="etcd_role" value=name error=task.field("name")/> }.boxed())}
+        {keyed(move || drafts.get(), |draft: &Draft| draft.number.to_string(), move |draft| draft.view(drafts))}
+        <p class="field-error" aria-live="polite">{move || error.get()}</p>
+        <div class="form-actions">
+            <Button label="Add prefix" on_press=add(None)/>
+            <Button label="Add all keys" on_press=add(Some(all_keys))/>
+        </div>
+    };
+    form(task, submit, fields.into_any(), yes_or_cancel("Save", task, open))
+}

@@ -1,0 +1,176 @@
+//! etcd's authentication switch and users.
+
+use super::{Fetched, confirm_deletion, roles};
+use crate::{
+    components::{
+        badge::{Tone, badge},
+        button::{Button, Look, link_button},
+        dialog::{Dialog, open_while},
+        field::{CheckBox, Field},
+        form::{form, yes_or_cancel},
+        problem::ProblemBox,
+        table::{Cell, Column, DataTable, Row, RowAction},
+        task::Task,
+        toast::Toasts,
+    },
+    data::{Boxed, memo},
+    error::AppError,
+    routes, rpc,
+    session::SecretInput,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    ClusterId, Problem,
+    etcd_auth::{EtcdAuth, EtcdUser, ROOT},
+};
+
+const COLUMNS: [Column; 3] = [Column::text("User"), Column::text("Roles"), Column::actions()];
+pub(super) const EDIT: RowAction = RowAction { id: "edit", label: "Edit…" };
+pub(super) const DELETE: RowAction = RowAction { id: "delete", label: "Delete…" };
+
+pub(super) fn panels(id: &ClusterId) -> AnyView {
+    let auth = Fetched::new(id, rpc::security::etcd_auth);
+    let enabled = memo(move || auth.value.with(|auth| auth.as_ref().map(|auth| auth.enabled)));
+    let loaded = memo(move || enabled.get().is_some());
+    let switch = move |enabled: bool| {
+        let label = if enabled { "Disable authentication…" } else { "Enable authentication…" };
+        link_button(Look::Plain, routes::set_authentication(&auth.cluster.get_value(), !enabled), label)
+    };
+    let state = |enabled: bool| {
+        let (tone, state, meaning) = if enabled {
+            (
+                Tone::Ok,
+                "Enabled",
+                "Clients must authenticate as an etcd user and can access only the keys that their roles allow.",
+            )
+        } else {
+            (
+                Tone::Risk,
+                "Disabled",
+                "Every client that can connect has full access. Create users and roles before you enable it.",
+            )
+        };
+        view! { <p>{badge(tone, state.into())}</p><p class="muted">{meaning}</p> }.boxed()
+    };
+    let lists = move || view! { <div class="columns">{users(auth)}{roles::panel(auth)}</div> }.boxed();
+    view! {
+        <section class="panel" aria-label="Authentication">
+            <div class="panel-head">
+                <h2>"Authentication"</h2>
+                <div class="page-actions">
+                    <Button label="Refresh" busy=auth.task.busy on_press=auth.reload/>
+                    {move || enabled.get().map(switch)}
+                </div>
+            </div>
+            <ProblemBox problem=auth.task.problem/>
+            {move || enabled.get().map(state)}
+        </section>
+        {move || loaded.get().then(&lists)}
+    }
+    .boxed()
+}
+
+fn users(auth: Fetched<EtcdAuth>) -> AnyView {
+    // An empty name is a new user.
+    let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
+    let open = open_while(editing);
+    let rows = memo(move || auth.value.with(|auth| auth.as_ref().map(rows).unwrap_or_default()));
+    let any = memo(move || rows.with(|rows| !rows.is_empty()));
+    let act = Callback::new(
+        move |(name, action): (String, &'static str)| {
+            if action == EDIT.id { editing.set(Some(name)) } else { deleting.set(Some(name)) }
+        },
+    );
+    let title = Signal::derive(move || dialog_title("user", editing.get().unwrap_or_default()));
+    let delete = move |name: String| async move {
+        rpc::security::delete_etcd_user(auth.cluster.get_value(), name).await?;
+        auth.reload.try_run(());
+        Ok(())
+    };
+    let table = move || match any.get() {
+        true => view! { <DataTable caption="etcd users" columns=&COLUMNS rows=rows on_action=act/> }.boxed(),
+        false => view! { <p class="muted">"No users."</p> }.boxed(),
+    };
+    view! {
+        <section class="panel" aria-label="Users">
+            <div class="panel-head">
+                <h2>"Users"</h2>
+                <Button label="Add user…" on_press=Callback::new(move |()| editing.set(Some(String::new())))/>
+            </div>
+            <Dialog open=open title=title>{user_form(auth, editing.get_untracked().unwrap_or_default(), open)}</Dialog>
+            {confirm_deletion(deleting, "user", "Clients that authenticate as this user lose access immediately.", delete)}
+            {move || table()}
+        </section>
+    }
+    .boxed()
+}
+
+pub(super) fn dialog_title(what: &str, name: String) -> String {
+    if name.is_empty() { format!("Add a {what}") } else { format!("Edit {what} {name}") }
+}
+
+/// The API replaces an object of the same name, which a form for a new one must not do.
+pub(super) fn name_taken(what: &str) -> AppError {
+    AppError(Problem::field("name", format!("A {what} with this name exists already")))
+}
+
+fn rows(auth: &EtcdAuth) -> Vec<Row> {
+    let row = |EtcdUser { name, roles }: &EtcdUser| {
+        let own = auth.console_user.as_ref() == Some(name);
+        let actions = if auth.check_delete_user(name).is_ok() { vec![EDIT, DELETE] } else { vec![EDIT] };
+        let shown = if own { format!("{name} (console)") } else { name.clone() };
+        Row {
+            key: name.clone(),
+            cells: vec![Cell::Text(shown), Cell::text_or_dash(roles.join(", ")), Cell::Actions(actions)],
+        }
+    };
+    auth.users.iter().map(row).collect()
+}
+
+fn user_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
+    let state = auth.value.get_untracked().unwrap_or_default();
+    let new = existing.is_empty();
+    let granted = state.user(&existing).map(|user| user.roles.clone()).unwrap_or_default();
+    let others = state.roles.iter().map(|role| role.name.as_str()).filter(|name| *name != ROOT);
+    let choice = |role: &str| (role.to_owned(), RwSignal::new(granted.iter().any(|name| name == role)));
+    let choices: Vec<(String, RwSignal<bool>)> = others.chain([ROOT]).map(choice).collect();
+    let boxes = choices.iter().enumerate().map(|(index, (role, chosen))| {
+        view! { <CheckBox label=role.clone() name=format!("etcd_role_{index}") value=*chosen/> }.boxed()
+    });
+    let boxes = boxes.collect_view();
+    let hint = if new {
+        "Leave empty if the user authenticates only with a client certificate."
+    } else if state.console_user.as_ref() == Some(&existing) {
+        "Leave empty to keep it. The console stores a new password, but older snapshots still require the old one."
+    } else {
+        "Leave empty to keep it. Clients need a new password at once."
+    };
+    let (name, password) = (RwSignal::new(existing), RwSignal::new(String::new()));
+    let (choices, task, toasts) = (StoredValue::new(choices), Task::new(), Toasts::get());
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let name = if new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
+            if new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.user(&name).is_some())) {
+                return Err(name_taken("user"));
+            }
+            let password = Some(password.get_untracked()).filter(|text| !text.is_empty()).map(SecretInput::new);
+            let chosen = choices.get_value().into_iter().filter(|(_, chosen)| chosen.get_untracked());
+            let roles = chosen.map(|(role, _)| role).collect();
+            rpc::security::put_etcd_user(auth.cluster.get_value(), name, password, roles).await?;
+            let _ = (open.try_set(false), auth.reload.try_run(()));
+            toasts.say("User saved");
+            Ok(())
+        });
+    });
+    let roles_error = task.field("roles");
+    let fields = view! {
+        {new.then(|| view! { <Field label="Name" name="etcd_user" value=name error=task.field("name")/> }.boxed())}
+        <Field label="Password" name="etcd_password" kind="password" autocomplete="new-password" value=password error=task.field("password") hint=hint/>
+        <fieldset class="role-choices">
+            <legend>"Roles"</legend>
+            {boxes}
+            <p class="field-error" aria-live="polite">{move || roles_error.get()}</p>
+        </fieldset>
+    };
+    form(task, submit, fields.into_any(), yes_or_cancel("Save", task, open))
+}

@@ -1,0 +1,127 @@
+//! Certificates, etcd users and roles of a cluster.
+
+#[cfg(feature = "ssr")]
+use super::prelude::*;
+use super::wire::Wire;
+use crate::{error::AppError, session::SecretInput};
+use leptos::prelude::*;
+use quorate_domain::{
+    ClusterId,
+    etcd_auth::{EtcdAuth, EtcdPermission},
+    pki::{CertificateStatus, ClientCertificate, ClusterPki, NewClientCertificate},
+};
+#[cfg(feature = "ssr")]
+use {
+    quorate_core::keys::EtcdChange,
+    quorate_domain::pki::{ImportCa, MemberCertificate},
+    secrecy::ExposeSecret,
+};
+
+/// The certificates in use, read from the members now.
+#[server(prefix = "/rpc", endpoint = "certificates", protocol = Wire)]
+pub(crate) async fn certificates(id: ClusterId) -> Result<Vec<CertificateStatus>, AppError> {
+    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    Ok(console.pki.certificates(&permit).await?)
+}
+
+/// The stored CAs and member certificates.
+#[server(prefix = "/rpc", endpoint = "cluster_pki", protocol = Wire)]
+pub(crate) async fn cluster_pki(id: ClusterId) -> Result<ClusterPki, AppError> {
+    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    Ok(console.pki.cluster_pki(&permit).await?)
+}
+
+/// Imports a CA.
+#[server(prefix = "/rpc", endpoint = "import_ca", protocol = Wire)]
+pub(crate) async fn import_ca(
+    id: ClusterId,
+    certificate: String,
+    key: SecretInput,
+    rotation: bool,
+) -> Result<ClusterPki, AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let key = key.into_secret().expose_secret().to_owned();
+    Ok(console.pki.import_ca(&permit, ImportCa { certificate, key, rotation }).await?)
+}
+
+/// Stores a member certificate that was issued elsewhere.
+#[server(prefix = "/rpc", endpoint = "supply_certificate", protocol = Wire)]
+pub(crate) async fn supply_certificate(
+    id: ClusterId,
+    member: String,
+    certificate: String,
+    key: SecretInput,
+) -> Result<ClusterPki, AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let key = key.into_secret().expose_secret().to_owned();
+    Ok(console.pki.supply_certificate(&permit, &member, MemberCertificate { certificate, key }).await?)
+}
+
+/// Deletes such a certificate from the console.
+#[server(prefix = "/rpc", endpoint = "delete_supplied_certificate", protocol = Wire)]
+pub(crate) async fn delete_supplied_certificate(id: ClusterId, member: String) -> Result<ClusterPki, AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    Ok(console.pki.delete_supplied_certificate(&permit, &member).await?)
+}
+
+/// Switches automatic renewal on or off.
+#[server(prefix = "/rpc", endpoint = "set_auto_renew", protocol = Wire)]
+pub(crate) async fn set_auto_renew(id: ClusterId, enabled: bool) -> Result<ClusterPki, AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    Ok(console.pki.set_auto_renew(&permit, enabled).await?)
+}
+
+/// Issues a client certificate. The console does not keep its key.
+#[server(prefix = "/rpc", endpoint = "issue_client_certificate", protocol = Wire)]
+pub(crate) async fn issue_client_certificate(
+    id: ClusterId,
+    wanted: NewClientCertificate,
+) -> Result<ClientCertificate, AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    Ok(console.pki.issue_client_certificate(&permit, wanted).await?)
+}
+
+/// etcd's users and roles, read now.
+#[server(prefix = "/rpc", endpoint = "etcd_auth", protocol = Wire)]
+pub(crate) async fn etcd_auth(id: ClusterId) -> Result<EtcdAuth, AppError> {
+    let (console, permit) = permitted_in::<act::ManageKeys>(Scope::Cluster(id)).await?;
+    Ok(console.keys.etcd_auth(&permit).await?)
+}
+
+/// Creates or changes an etcd user.
+#[server(prefix = "/rpc", endpoint = "put_etcd_user", protocol = Wire)]
+pub(crate) async fn put_etcd_user(
+    id: ClusterId,
+    name: String,
+    password: Option<SecretInput>,
+    roles: Vec<String>,
+) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let change = EtcdChange::PutUser { password: password.map(SecretInput::into_secret), roles: Some(roles) };
+    Ok(console.keys.change_etcd_auth(&permit, name, change).await?)
+}
+
+/// Deletes an etcd user.
+#[server(prefix = "/rpc", endpoint = "delete_etcd_user", protocol = Wire)]
+pub(crate) async fn delete_etcd_user(id: ClusterId, name: String) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    Ok(console.keys.change_etcd_auth(&permit, name, EtcdChange::DeleteUser).await?)
+}
+
+/// Creates or changes an etcd role.
+#[server(prefix = "/rpc", endpoint = "put_etcd_role", protocol = Wire)]
+pub(crate) async fn put_etcd_role(
+    id: ClusterId,
+    name: String,
+    permissions: Vec<EtcdPermission>,
+) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    Ok(console.keys.change_etcd_auth(&permit, name, EtcdChange::PutRole(permissions)).await?)
+}
+
+/// Deletes an etcd role.
+#[server(prefix = "/rpc", endpoint = "delete_etcd_role", protocol = Wire)]
+pub(crate) async fn delete_etcd_role(id: ClusterId, name: String) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    Ok(console.keys.change_etcd_auth(&permit, name, EtcdChange::DeleteRole).await?)
+}

@@ -1,0 +1,179 @@
+//! etcd's own users and roles. They are stored in etcd only, and audit records never contain a password.
+
+use super::client::{KeyClient, key_problem};
+use crate::{
+    audit::AuditDraft,
+    error::CoreError,
+    keys::Keys,
+    permit::{Permit, act},
+    random,
+};
+use quorate_domain::{
+    Problem, ProblemKind,
+    audit::AuditOutcome,
+    cluster::ClusterRecord,
+    etcd_auth::{EtcdAuth, EtcdPermission, ROOT, check_name, check_password, check_permissions},
+};
+use quorate_etcd::{EtcdError, MemberClient};
+use secrecy::{ExposeSecret, SecretString};
+
+/// A change to one user or role.
+pub enum EtcdChange {
+    /// Creates or changes a user; what is absent stays as it is.
+    PutUser {
+        /// The new password.
+        password: Option<SecretString>,
+        /// All of its roles.
+        roles: Option<Vec<String>>,
+    },
+    /// Deletes a user.
+    DeleteUser,
+    /// Creates or changes a role, which then has exactly these permissions.
+    PutRole(Vec<EtcdPermission>),
+    /// Deletes a role.
+    DeleteRole,
+}
+
+impl EtcdChange {
+    /// The action and the detail of the audit record.
+    fn audited(&self, name: &str) -> (&'static str, String) {
+        let list = |items: Vec<String>| if items.is_empty() { "none".to_owned() } else { items.join(", ") };
+        match self {
+            Self::PutUser { password, roles } => {
+                let roles = roles.clone().map(|roles| format!("; roles {}", list(roles))).unwrap_or_default();
+                ("etcd_user.put", format!("{name}{}{roles}", if password.is_some() { "; password set" } else { "" }))
+            }
+            Self::DeleteUser => ("etcd_user.delete", name.to_owned()),
+            Self::PutRole(permissions) => {
+                ("etcd_role.put", format!("{name}; {}", list(permissions.iter().map(ToString::to_string).collect())))
+            }
+            Self::DeleteRole => ("etcd_role.delete", name.to_owned()),
+        }
+    }
+
+    fn check(&self, name: &str, auth: &EtcdAuth) -> Result<(), Problem> {
+        match self {
+            Self::PutUser { password, roles } => {
+                auth.user(name).map_or_else(|| check_name(name), |_| Ok(()))?;
+                password.as_ref().map_or(Ok(()), |password| check_password(password.expose_secret()))?;
+                roles.as_ref().map_or(Ok(()), |roles| auth.check_roles(name, roles))
+            }
+            Self::DeleteUser => auth.check_delete_user(name),
+            Self::PutRole(_) if name == ROOT => Err(Problem::field("name", "The role root always allows everything")),
+            Self::PutRole(permissions) => {
+                auth.role(name).map_or_else(|| check_name(name), |_| Ok(()))?;
+                check_permissions(permissions)
+            }
+            Self::DeleteRole => auth.check_delete_role(name),
+        }
+    }
+
+    async fn send(&self, name: &str, auth: &EtcdAuth, etcd: &MemberClient) -> Result<(), EtcdError> {
+        match self {
+            Self::PutUser { password, roles } => {
+                // Not `--no-password`, because etcd would then ignore every later password.
+                let first = password.clone().unwrap_or_else(|| hex::encode(random::bytes::<20>()).into());
+                let added = auth.user(name).is_none() && etcd.add_user(name, &first).await?;
+                let before = auth.user(name).map(|user| user.roles.as_slice()).unwrap_or_default();
+                let after = roles.as_deref().unwrap_or(before);
+                for role in missing(after, before) {
+                    etcd.grant_role(name, role).await?;
+                }
+                for role in missing(before, after) {
+                    etcd.revoke_role(name, role).await?;
+                }
+                // Last, because it ends the console's own session if this is its user.
+                match password {
+                    Some(password) if !added => etcd.set_password(name, password).await,
+                    _ => Ok(()),
+                }
+            }
+            Self::DeleteUser => etcd.delete_user(name).await,
+            Self::PutRole(permissions) => {
+                etcd.add_role(name).await?;
+                etcd.set_permissions(name, permissions).await
+            }
+            Self::DeleteRole => etcd.delete_role(name).await,
+        }
+    }
+}
+
+fn missing<'a>(roles: &'a [String], from: &[String]) -> Vec<&'a String> {
+    roles.iter().filter(|role| !from.contains(role)).collect()
+}
+
+impl Keys {
+    /// The users and roles of the permit's cluster.
+    ///
+    /// # Errors
+    /// `NotFound`, `Unreachable`, or `Conflict` if the console's etcd user lacks the role `root`.
+    pub async fn etcd_auth(&self, permit: &Permit<act::ManageKeys>) -> Result<EtcdAuth, CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let client = self.key_client(&record.id).await?;
+        client.member().auth_state().await.map_err(|error| problem(&client, error))
+    }
+
+    /// Changes the user or role `name` of the permit's cluster.
+    ///
+    /// # Errors
+    /// As [`Self::etcd_auth`]; `Reauthenticate`; `Invalid` at `name`, `password`, `roles` or `permissions`; `Conflict` if the console
+    /// or etcd depends on what would be removed.
+    pub async fn change_etcd_auth(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        name: String,
+        change: EtcdChange,
+    ) -> Result<(), CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        self.auth.check_dangerous(permit.actor(), &format!("{}: change etcd users and roles", record.name)).await?;
+        let (action, detail) = change.audited(&name);
+        let (service, row) = (self.clone(), AuditDraft::by(permit.actor(), action, &record.name).detail(&detail));
+        // A caller that disconnects must not separate the change from the stored password and the audit record.
+        let task = tokio::spawn(async move { service.apply_etcd_change(&record, &name, &change, row).await });
+        task.await.map_err(|error| CoreError::caused("the task that changes etcd users failed", error))?
+    }
+
+    async fn apply_etcd_change(
+        &self,
+        record: &ClusterRecord,
+        name: &str,
+        change: &EtcdChange,
+        row: AuditDraft,
+    ) -> Result<(), CoreError> {
+        let client = self.key_client(&record.id).await?;
+        let etcd = client.member();
+        let auth = etcd.auth_state().await.map_err(|error| problem(&client, error))?;
+        change.check(name, &auth)?;
+        let own_password = match change {
+            EtcdChange::PutUser { password, .. } if etcd.login_user() == Some(name) => password.clone(),
+            _ => None,
+        };
+        if let Err(error) = change.send(name, &auth, etcd).await {
+            self.audit.record(row.outcome(AuditOutcome::Failed)).await?;
+            if own_password.is_some() && error.may_have_happened() {
+                let advice = "If the console can no longer log in, enter the new password under Actions → Connection.";
+                let title = format!("etcd did not confirm the new password: {error}");
+                return Err(Problem::new(ProblemKind::Unreachable, title).with_detail(advice).into());
+            }
+            return Err(problem(&client, error));
+        }
+        if let (Some(password), Some(access)) = (own_password, &record.access) {
+            self.clusters.update_access(access, move |material| material.password = password).await?;
+            self.forget(&record.id);
+        }
+        self.audit.record(row).await
+    }
+}
+
+fn problem(client: &KeyClient, error: EtcdError) -> CoreError {
+    if error.is_silence() {
+        client.silent();
+    }
+    if !error.is_about_login() {
+        return key_problem(error);
+    }
+    let detail = format!("{error}. Under Actions → Connection, enter the login of an etcd user with the role root.");
+    Problem::new(ProblemKind::Conflict, "The console cannot manage the users of this cluster")
+        .with_detail(detail)
+        .into()
+}

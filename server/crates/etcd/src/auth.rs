@@ -1,0 +1,203 @@
+//! etcd's users, roles and authentication switch. Every change can be repeated.
+
+use crate::{client::MemberClient, error::EtcdError, wire};
+use etcd_client::{Permission, PermissionType, RoleRevokePermissionOptions};
+use quorate_domain::etcd_auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, EtcdUser, ROOT};
+use secrecy::{ExposeSecret, SecretString};
+use std::time::Duration;
+
+/// For all requests of one method. Each of them goes through the raft log, reads too.
+const DEADLINE: Duration = Duration::from_secs(10);
+
+impl MemberClient {
+    /// The user of this client's login; none if it has no password.
+    pub fn login_user(&self) -> Option<&str> {
+        self.endpoint().access.login.as_ref().map(|login| login.user.as_str())
+    }
+
+    /// Whether authentication is enabled.
+    ///
+    /// # Errors
+    /// [`EtcdError`]; while it is enabled, etcd requires the role `root` for this and all other methods here.
+    pub async fn auth_enabled(&self) -> Result<bool, EtcdError> {
+        self.on_line(DEADLINE, wire::auth_enabled).await
+    }
+
+    /// All users and roles.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn auth_state(&self) -> Result<EtcdAuth, EtcdError> {
+        let enabled = self.auth_enabled().await?;
+        let (users, roles) = self
+            .call(DEADLINE, async |etcd| {
+                let mut auth = etcd.auth_client();
+                let (mut users, mut roles) = (Vec::new(), Vec::new());
+                let (user_list, role_list) = (auth.user_list().await?, auth.role_list().await?);
+                for name in user_list.users() {
+                    users.push(EtcdUser { name: name.clone(), roles: auth.user_get(name).await?.roles().to_vec() });
+                }
+                for name in role_list.roles() {
+                    let granted = auth.role_get(name).await?.permissions();
+                    roles.push(EtcdRole {
+                        name: name.clone(),
+                        permissions: granted.iter().map(read_permission).collect(),
+                    });
+                }
+                Ok((users, roles))
+            })
+            .await?;
+        Ok(EtcdAuth { enabled, console_user: self.endpoint().user().map(str::to_owned), users, roles })
+    }
+
+    /// Enables or disables authentication.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn set_auth_enabled(&self, enabled: bool) -> Result<(), EtcdError> {
+        self.call(DEADLINE, async |etcd| {
+            if enabled {
+                etcd.auth_client().auth_enable().await?;
+            } else {
+                etcd.auth_client().auth_disable().await?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Adds a user unless it exists, and returns whether it was added.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn add_user(&self, name: &str, password: &SecretString) -> Result<bool, EtcdError> {
+        let added = self
+            .call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_add(name, password.expose_secret(), None).await?));
+        tolerate(added.await, "user name already exists")
+    }
+
+    /// Changes a user's password, which ends the user's sessions.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn set_password(&self, name: &str, password: &SecretString) -> Result<(), EtcdError> {
+        self.call(DEADLINE, async |etcd| {
+            etcd.auth_client().user_change_password(name, password.expose_secret()).await?;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Deletes a user if it exists.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn delete_user(&self, name: &str) -> Result<(), EtcdError> {
+        let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_delete(name).await?)).await;
+        tolerate(deleted, "user name not found").map(drop)
+    }
+
+    /// Grants a role to a user.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn grant_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
+        self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_grant_role(user, role).await?)).await.map(drop)
+    }
+
+    /// Revokes a role from a user that has it.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn revoke_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
+        let revoked =
+            self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_revoke_role(user, role).await?)).await;
+        tolerate(revoked, "role is not granted to the user").map(drop)
+    }
+
+    /// Adds a role unless it exists.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn add_role(&self, name: &str) -> Result<(), EtcdError> {
+        let added = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_add(name).await?)).await;
+        tolerate(added, "role name already exists").map(drop)
+    }
+
+    /// Deletes a role if it exists; its users lose it.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn delete_role(&self, name: &str) -> Result<(), EtcdError> {
+        let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_delete(name).await?)).await;
+        tolerate(deleted, "role name not found").map(drop)
+    }
+
+    /// Gives a role exactly these permissions. Grants come first, so that clients keep the access that both lists allow.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn set_permissions(&self, role: &str, wanted: &[EtcdPermission]) -> Result<(), EtcdError> {
+        self.call(DEADLINE, async |etcd| {
+            let mut auth = etcd.auth_client();
+            let before = auth.role_get(role).await?.permissions();
+            let current: Vec<EtcdPermission> = before.iter().map(read_permission).collect();
+            for permission in wanted {
+                if !current.contains(permission) {
+                    auth.role_grant_permission(role, write_permission(permission)).await?;
+                }
+            }
+            for old in before {
+                // A grant for the same range has replaced the old access already.
+                let range = (old.key().to_vec(), old.range_end().to_vec());
+                let kept = wanted.contains(&read_permission(&old)) || wanted.iter().any(|new| new.range() == range);
+                if !kept {
+                    let end = RoleRevokePermissionOptions::new().with_range_end(range.1);
+                    auth.role_revoke_permission(role, range.0, Some(end)).await?;
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Makes this client's own login a user with the role `root`. Only while authentication is disabled.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn register_login(&self) -> Result<(), EtcdError> {
+        let Some(login) = self.endpoint().access.login.clone() else { return Ok(()) };
+        // etcd silently ignores a new password for a user that was added with `--no-password`.
+        self.delete_user(&login.user).await?;
+        self.add_user(&login.user, &login.password).await?;
+        self.grant_role(&login.user, ROOT).await
+    }
+}
+
+/// Whether the request changed something; `done` is etcd's error for a change that is not needed.
+fn tolerate<T>(result: Result<T, EtcdError>, done: &str) -> Result<bool, EtcdError> {
+    match result {
+        Ok(_) => Ok(true),
+        Err(EtcdError::Refused { message, .. }) if message.contains(done) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn read_permission(permission: &Permission) -> EtcdPermission {
+    let access = match PermissionType::try_from(permission.get_type()).unwrap_or(PermissionType::Read) {
+        PermissionType::Read => EtcdAccess::Read,
+        PermissionType::Write => EtcdAccess::Write,
+        PermissionType::Readwrite => EtcdAccess::ReadWrite,
+    };
+    EtcdPermission::of_range(permission.key(), permission.range_end(), access)
+}
+
+fn write_permission(permission: &EtcdPermission) -> Permission {
+    let kind = match permission.access {
+        EtcdAccess::Read => PermissionType::Read,
+        EtcdAccess::Write => PermissionType::Write,
+        EtcdAccess::ReadWrite => PermissionType::Readwrite,
+    };
+    let (key, end) = permission.range();
+    Permission::new(kind, key).with_range_end(end)
+}

@@ -1,0 +1,40 @@
+//! Changes to etcd's authentication. Passwords are generated when they run and never appear in a plan.
+
+use quorate_domain::SecretId;
+use serde::{Deserialize, Serialize};
+
+/// One change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AuthCall {
+    /// Adds a login with a generated password to the console's credentials, unless they have one for this user.
+    StoreLogin {
+        /// The credentials, which are created if they do not exist.
+        access: SecretId,
+        /// The etcd user.
+        user: String,
+    },
+    /// Adds the user and the role `root` if they are missing. A new user gets a random password that is not kept.
+    EnsureRoot,
+    /// Creates the user of the console's stored login, with the role `root`.
+    RegisterLogin,
+    /// Enables authentication if the console's user has the role `root`.
+    Enable,
+    /// Disables authentication.
+    Disable,
+}
+
+impl AuthCall {
+    /// One line for the review page.
+    pub fn summary(&self) -> String {
+        match self {
+            Self::StoreLogin { user, .. } => {
+                format!("store an encrypted login for the etcd user {user}; generate a password if none is stored")
+            }
+            Self::EnsureRoot => "role add root, user add root, user grant-role root root  # unless they exist".into(),
+            Self::RegisterLogin => "user add, user grant-role root  # for the console's stored login".into(),
+            Self::Enable => "auth enable".into(),
+            Self::Disable => "auth disable".into(),
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Enables or disables etcd's authentication. The console stores its login first and creates the matching user in the same step
+//! that enables authentication, so no crash or retry can enable it without a working login.
+
+mod clients;
+
+use crate::{
+    certificates::credentials_id,
+    context::Planner,
+    effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, Place},
+    error::PlanError,
+    membership::{self, PlanningContext},
+    observe::Observed,
+    plan::{Lane, Plan, Step},
+    steps::Part,
+};
+use clients::Clients;
+use quorate_domain::{
+    etcd_auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT},
+    operation::OperationKind,
+    plan::{Check, Verdict},
+};
+use quorate_etcd::MemberClient;
+
+const KIND: OperationKind = OperationKind::SetAuthentication;
+
+/// What etcd reports, beyond its members.
+#[derive(Default)]
+struct Facts {
+    auth: EtcdAuth,
+    clients: Clients,
+    /// The user for which the console has a password.
+    login: Option<String>,
+    /// The console has certificates for the cluster, and therefore sends no password to its `http` URLs.
+    withholds_password: bool,
+}
+
+pub(super) async fn plan(planner: &Planner, mut params: AuthenticationParams) -> Result<Plan, PlanError> {
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
+    super::token(planner, &mut params.token)?;
+    let facts = read(planner, &scene, params.enabled).await;
+    compose(&scene, facts, &params)
+}
+
+impl Planner {
+    /// A client of the member that leads in `seen`.
+    pub(crate) async fn leader_client(&self, cluster: &ClusterTarget, seen: &Observed) -> Result<MemberClient, String> {
+        let leader = seen.roster.leader.and_then(|id| seen.places.get(&id)).ok_or("the leader is not reachable")?;
+        self.client(cluster, leader).await
+    }
+}
+
+async fn read(planner: &Planner, scene: &PlanningContext, enabling: bool) -> Result<Facts, String> {
+    let target = scene.target();
+    let client = planner.leader_client(&target, scene.seen.as_ref().map_err(String::clone)?).await?;
+    let auth = client.auth_state().await.map_err(|error| error.to_string())?;
+    if !enabling {
+        return Ok(Facts { auth, ..Facts::default() });
+    }
+    let clients = Clients::read(&client, planner.inventory.patroni_namespaces()).await;
+    let plain = target.members.iter().any(|member| !member.client_url.starts_with("https:"));
+    let withholds_password = plain && client.endpoint().access.has_tls();
+    let login = client.login_user().map(str::to_owned);
+    Ok(Facts { auth, clients: clients.map_err(|error| error.to_string())?, login, withholds_password })
+}
+
+fn compose(
+    scene: &PlanningContext,
+    facts: Result<Facts, String>,
+    params: &AuthenticationParams,
+) -> Result<Plan, PlanError> {
+    let verb = if params.enabled { "enable" } else { "disable" };
+    let mut plan = super::done(KIND, scene, format!("{}: {verb} authentication", scene.record.name), params)?;
+    let refusal = |answer: String, advice: &str| Check::new("authentication", "", Verdict::Fail, answer, advice);
+    match facts {
+        // The check of the member list has the reason.
+        Err(_) if scene.seen.is_err() => {}
+        Err(why) => plan.checks.push(refusal(
+            format!("cannot read the users and roles: {why}"),
+            "While authentication is enabled, the console needs an etcd user with the role root",
+        )),
+        Ok(facts) if facts.auth.enabled == params.enabled => {
+            plan.checks.push(refusal(format!("authentication is already {verb}d"), "No change is needed"));
+        }
+        Ok(facts) if facts.withholds_password => plan.checks.push(refusal(
+            "the console has certificates for this cluster, so it sends no password to members that use http".into(),
+            "Enable TLS on all members first",
+        )),
+        Ok(facts) if params.enabled => enable(&mut plan, scene, &facts, &params.token),
+        Ok(_) => disable(&mut plan, scene, &params.token),
+    }
+    Ok(plan)
+}
+
+fn enable(plan: &mut Plan, scene: &PlanningContext, facts: &Facts, token: &str) {
+    let Facts { auth, clients, login, .. } = facts;
+    // An administrator's login from before authentication was disabled stays, because older snapshots require it.
+    let own = login.as_deref().and_then(|name| auth.user(name)).filter(|user| user.is_root());
+    let user = own.map_or(CONSOLE_USER, |EtcdUser { name, .. }| name.as_str());
+    let access = scene.record.access.clone().unwrap_or_else(|| credentials_id(&scene.record.name, token));
+    let target = ClusterTarget { access: Some(access.clone()), ..scene.target() };
+
+    let store = vec![
+        call(&target, AuthCall::StoreLogin { access: access.clone(), user: user.to_owned() }),
+        Effect::UpdateCluster(ClusterUpdate { access: Some(access), ..ClusterUpdate::default() }).into(),
+    ];
+    let switch = Part {
+        actions: [AuthCall::EnsureRoot, AuthCall::RegisterLogin, AuthCall::Enable].map(|c| call(&target, c)).into(),
+        undo: vec![call(&target, AuthCall::Disable)],
+    };
+    plan.steps = vec![
+        Step::of(
+            "store_login",
+            "Store the console's login",
+            vec![Lane::at(Place::Console, Part { actions: store, undo: Vec::new() })],
+        ),
+        Step::of("enable", "Create the users and enable authentication", vec![Lane::at(target.place(), switch)]),
+        membership::verify_step(&target, &scene.down(), &scene.learners(), token),
+    ];
+    plan.confirm = Some(scene.record.name.clone());
+    plan.checks.push(root_check(auth));
+    if own.is_none() && auth.user(user).is_some() {
+        let answer = format!("the etcd user {user} exists and will be replaced by the console's user");
+        plan.checks.push(Check::new(
+            "console_user",
+            "",
+            Verdict::Warn,
+            answer,
+            "Move its clients to another user first",
+        ));
+    }
+    plan.checks.extend(clients.checks(auth, scene.version()));
+    plan.warnings.push(
+        "Every client without credentials loses access as soon as authentication is enabled. Create a user for each \
+         client and add it to the client's configuration first."
+            .into(),
+    );
+    if target.members.iter().any(|member| member.client_url.starts_with("https:")) {
+        plan.warnings.push(
+            "etcd's JSON gateway, which Patroni uses, then refuses every client certificate that has a Common Name, \
+             even with a password. Give these clients a certificate without one first."
+                .into(),
+        );
+    } else {
+        plan.warnings.push("The cluster does not use TLS, so passwords cross the network unencrypted.".into());
+    }
+    plan.notes.push(format!(
+        "The console authenticates as {user}, with a password that it stores encrypted. A rollback disables \
+         authentication and keeps the users."
+    ));
+}
+
+fn root_check(auth: &EtcdAuth) -> Check {
+    let (verdict, answer) = match auth.user(ROOT) {
+        Some(_) => (Verdict::Pass, "the user root exists and keeps its password"),
+        None => (Verdict::Warn, "the user root will be created with a random password that is not stored"),
+    };
+    let advice = "Set the password of root on the Security tab, now or afterwards. You need it to manage etcd without the console";
+    Check::new("root_user", "", verdict, answer, advice)
+}
+
+fn disable(plan: &mut Plan, scene: &PlanningContext, token: &str) {
+    let target = scene.target();
+    let switch = Part { actions: vec![call(&target, AuthCall::Disable)], undo: vec![call(&target, AuthCall::Enable)] };
+    plan.steps = vec![
+        Step::of("disable", "Disable authentication", vec![Lane::at(target.place(), switch)]),
+        membership::verify_step(&target, &scene.down(), &scene.learners(), token),
+    ];
+    plan.warnings.push("Every client that can connect to the cluster gets full access to all keys and users.".into());
+    plan.notes
+        .push("Users, roles and the console's login are kept, and apply again if you enable authentication.".into());
+}
+
+fn call(cluster: &ClusterTarget, call: AuthCall) -> Action {
+    Effect::Auth { cluster: cluster.clone(), call }.into()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::membership::sample;
+
+    fn planned(enabled: bool, facts: Result<Facts, String>) -> Plan {
+        let scene = sample::scene(3, &[]);
+        let params = AuthenticationParams { cluster: scene.record.id.clone(), enabled, token: "t-1".into() };
+        compose(&scene, facts, &params).expect("a plan")
+    }
+
+    /// Authentication is enabled on three members that have no users.
+    pub(crate) fn sample_plan() -> Plan {
+        planned(true, Ok(Facts::default()))
+    }
+
+    fn calls(plan: &Plan) -> Vec<&AuthCall> {
+        let calls = plan.effects().filter_map(|effect| match effect {
+            Effect::Auth { call, .. } => Some(call),
+            _ => None,
+        });
+        calls.collect()
+    }
+
+    fn stored_user(console_user: &str, role: &str) -> String {
+        let users = vec![EtcdUser { name: console_user.into(), roles: vec![role.into()] }];
+        let (auth, login) = (EtcdAuth { users, ..EtcdAuth::default() }, Some(console_user.into()));
+        match calls(&planned(true, Ok(Facts { auth, login, ..Facts::default() })))[0] {
+            AuthCall::StoreLogin { user, .. } => user.clone(),
+            other => other.summary(),
+        }
+    }
+
+    #[test]
+    fn the_login_is_stored_and_registered_before_authentication_is_enabled() {
+        let plan = sample_plan();
+        assert!(plan.startable() && plan.confirm.is_some());
+        assert!(matches!(
+            calls(&plan)[..],
+            [AuthCall::StoreLogin { .. }, AuthCall::EnsureRoot, AuthCall::RegisterLogin, AuthCall::Enable]
+        ));
+        assert_eq!(plan.digest(), sample_plan().digest());
+    }
+
+    #[test]
+    fn only_a_login_with_the_role_root_is_kept() {
+        assert_eq!(stored_user("admin", ROOT), "admin");
+        assert_eq!(stored_user("monitoring", "reader"), CONSOLE_USER);
+    }
+
+    #[test]
+    fn a_plan_that_changes_nothing_or_would_lock_the_console_out_cannot_start() {
+        assert!(!planned(false, Ok(Facts::default())).startable());
+        assert!(!planned(false, Err("permission denied".into())).startable());
+        assert!(!planned(true, Ok(Facts { withholds_password: true, ..Facts::default() })).startable());
+    }
+}

@@ -1,0 +1,116 @@
+//! The clients that can be recognized by their keys, and how authentication affects them.
+
+use quorate_domain::{
+    etcd_auth::{EtcdAuth, ROOT},
+    keys::Key,
+    patroni::{PatroniNode, PatroniScope, etcd_requires_login},
+    plan::{Check, Verdict},
+    version::Version,
+};
+use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(5);
+const KUBERNETES_PREFIX: &str = "/registry/";
+
+#[derive(Default)]
+pub(super) struct Clients {
+    patroni: Vec<(PatroniScope, Vec<PatroniNode>)>,
+    kubernetes: bool,
+}
+
+impl Clients {
+    pub async fn read(client: &MemberClient, namespaces: &[String]) -> Result<Self, EtcdError> {
+        let mut patroni = Vec::new();
+        for scope in client.patroni_scopes(namespaces, DEADLINE).await? {
+            let nodes = client.patroni_nodes(&scope, DEADLINE).await?;
+            patroni.push((scope, nodes));
+        }
+        let end = RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes());
+        let count =
+            client.range(&Range { end, count_only: true, ..Range::of(KUBERNETES_PREFIX) }, DEADLINE).await?.count;
+        Ok(Self { patroni, kubernetes: count > 0 })
+    }
+
+    /// Warnings only: the console cannot see whether a client is configured already.
+    pub fn checks(&self, auth: &EtcdAuth, etcd: Version) -> Vec<Check> {
+        let mut checks = Vec::new();
+        for (scope, nodes) in &self.patroni {
+            checks.push(patroni_login(scope, nodes, auth));
+            checks.extend(patroni_version(scope, nodes, etcd));
+        }
+        checks.extend(self.kubernetes.then(|| {
+            let answer = format!(
+                "Kubernetes stores its state under {KUBERNETES_PREFIX}. kube-apiserver cannot send a password, so it \
+                 loses access unless its client certificate names an etcd user"
+            );
+            let advice = "Create a user with the role root that is named like the certificate's Common Name";
+            Check::new("kubernetes", "", Verdict::Warn, answer, advice)
+        }));
+        checks
+    }
+}
+
+fn listed<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
+    let describe = |PatroniNode { name, version }: &PatroniNode| match version {
+        Some(version) => format!("{name} (Patroni {version})"),
+        None => format!("{name} (unknown Patroni version)"),
+    };
+    nodes.into_iter().map(describe).collect::<Vec<_>>().join(", ")
+}
+
+fn patroni_login(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -> Check {
+    let prefix = scope.prefix();
+    let nodes = if nodes.is_empty() { "no running nodes".to_owned() } else { listed(nodes) };
+    let answer =
+        format!("{nodes}: without an etcd login, Patroni demotes the primary and PostgreSQL becomes read-only");
+    let mut users = auth.writers(&Key::raw(&prefix));
+    users.retain(|user| *user != ROOT);
+    let first = if users.is_empty() {
+        format!("Create a user with readwrite access to the prefix {prefix}")
+    } else {
+        format!("Users with access to {prefix}: {}", users.join(", "))
+    };
+    let advice =
+        format!("{first}. Set username and password in the etcd3 section of every node and restart Patroni first");
+    Check::new("patroni_login", scope.name(), Verdict::Warn, answer, advice)
+}
+
+fn patroni_version(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -> Option<Check> {
+    let old = listed(nodes.iter().filter(|node| node.skips_login()));
+    let answer = if etcd_requires_login(etcd) {
+        format!("{old}: too old for authentication on etcd {etcd}. The primary will be demoted, even with a login")
+    } else {
+        format!("{old}: works with authentication on etcd {etcd}, but fails from etcd 3.5.28 and 3.6.9 on")
+    };
+    let advice = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1 or later";
+    (!old.is_empty()).then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, answer, advice))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_old_patroni_nodes_are_named_as_too_old() {
+        let scope = PatroniScope {
+            scope: "pg".into(),
+            namespace: "/service/".into(),
+            group: None,
+            ttl: 30,
+            retry_timeout: 10,
+            failsafe_mode: false,
+            leader: None,
+            initialized: true,
+        };
+        let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
+        let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5")];
+        let answer = |nodes: &[PatroniNode], patch| {
+            patroni_version(&scope, nodes, Version::new(3, 5, patch)).map(|check| check.answer)
+        };
+        assert!(answer(&nodes, 36).is_some_and(|text| text.starts_with("pg1 (Patroni 3.0.2): too old")));
+        assert!(answer(&nodes, 16).is_some_and(|text| text.contains("works with authentication on etcd 3.5.16")));
+        assert_eq!(answer(&nodes[1..], 36), None);
+        assert!(patroni_login(&scope, &nodes, &EtcdAuth::default()).advice.contains("prefix /service/pg/."));
+    }
+}

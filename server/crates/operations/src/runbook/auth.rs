@@ -1,0 +1,27 @@
+//! The shell equivalent of `Effect::Auth`.
+
+use super::{etcdctl::ctl, members::endpoints};
+use crate::{
+    effect::{AuthCall, ClusterTarget},
+    plan::Login,
+};
+
+/// The script does not create `root`, because the password would appear in the host's process list.
+pub fn call(login: &Login, cluster: &ClusterTarget, call: &AuthCall) -> String {
+    let endpoints = endpoints(cluster);
+    let etcdctl = |words: &[&str]| ctl(login, &[&["--endpoints", endpoints.as_str()], words].concat());
+    match call {
+        AuthCall::StoreLogin { .. } | AuthCall::RegisterLogin => {
+            "echo 'In Quorate, enter the password of root in the connection settings of the cluster' >&2".into()
+        }
+        AuthCall::EnsureRoot => format!(
+            "{} >/dev/null || {{ echo 'Run `etcdctl user add root` first' >&2; exit 1; }}\n{} >/dev/null || {}\n{}",
+            etcdctl(&["user", "get", "root"]),
+            etcdctl(&["role", "get", "root"]),
+            etcdctl(&["role", "add", "root"]),
+            etcdctl(&["user", "grant-role", "root", "root"]),
+        ),
+        AuthCall::Enable => etcdctl(&["auth", "enable"]),
+        AuthCall::Disable => etcdctl(&["auth", "disable"]),
+    }
+}

@@ -1,0 +1,113 @@
+//! `/api/v1/clusters/{id}/etcd-auth`, `etcd-users` and `etcd-roles`: etcd's own users and roles.
+
+use crate::{
+    api::{
+        caller::{Body, Caller, Id, Ids},
+        problem::ApiProblem,
+    },
+    state::AppState,
+};
+use axum::{Json, extract::State};
+use http::StatusCode;
+use quorate_core::{keys::EtcdChange, permit::act};
+use quorate_domain::{
+    ClusterId, Scope,
+    etcd_auth::{EtcdAuth, EtcdPermission},
+};
+use secrecy::SecretString;
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+/// The properties of an etcd user to set.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutEtcdUser {
+    /// The new password. If absent, an existing user keeps its password and a new user gets a random one.
+    #[schema(value_type = Option<String>, format = Password)]
+    pub password: Option<SecretString>,
+    /// All roles of the user. If absent, they do not change.
+    pub roles: Option<Vec<String>>,
+}
+
+/// The permissions of an etcd role.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutEtcdRole {
+    /// All permissions of the role.
+    pub permissions: Vec<EtcdPermission>,
+}
+
+/// Get etcd's users, roles and authentication state
+///
+/// To enable or disable authentication, run the operation `set_authentication`.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/etcd-auth", tag = "clusters", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = EtcdAuth)))]
+pub async fn get_etcd_auth(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<EtcdAuth>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.etcd_auth(&permit).await?))
+}
+
+/// Create or change an etcd user
+///
+/// If the console logs in as this user, it stores the new password, and the user cannot lose the role `root`.
+#[utoipa::path(put, path = "/api/v1/clusters/{id}/etcd-users/{name}", tag = "clusters",
+    params(("id" = ClusterId, Path), ("name" = String, Path)), request_body = PutEtcdUser, responses((status = 204)))]
+pub async fn put_etcd_user(
+    State(state): State<AppState>,
+    caller: Caller,
+    path: Ids<ClusterId, String>,
+    Body(PutEtcdUser { password, roles }): Body<PutEtcdUser>,
+) -> Result<StatusCode, ApiProblem> {
+    change(&state, &caller, path, EtcdChange::PutUser { password, roles }).await
+}
+
+/// Delete an etcd user
+///
+/// The console's own user cannot be deleted.
+#[utoipa::path(delete, path = "/api/v1/clusters/{id}/etcd-users/{name}", tag = "clusters",
+    params(("id" = ClusterId, Path), ("name" = String, Path)), responses((status = 204)))]
+pub async fn delete_etcd_user(
+    State(state): State<AppState>,
+    caller: Caller,
+    path: Ids<ClusterId, String>,
+) -> Result<StatusCode, ApiProblem> {
+    change(&state, &caller, path, EtcdChange::DeleteUser).await
+}
+
+/// Create or change an etcd role
+#[utoipa::path(put, path = "/api/v1/clusters/{id}/etcd-roles/{name}", tag = "clusters",
+    params(("id" = ClusterId, Path), ("name" = String, Path)), request_body = PutEtcdRole, responses((status = 204)))]
+pub async fn put_etcd_role(
+    State(state): State<AppState>,
+    caller: Caller,
+    path: Ids<ClusterId, String>,
+    Body(role): Body<PutEtcdRole>,
+) -> Result<StatusCode, ApiProblem> {
+    change(&state, &caller, path, EtcdChange::PutRole(role.permissions)).await
+}
+
+/// Delete an etcd role
+#[utoipa::path(delete, path = "/api/v1/clusters/{id}/etcd-roles/{name}", tag = "clusters",
+    params(("id" = ClusterId, Path), ("name" = String, Path)), responses((status = 204)))]
+pub async fn delete_etcd_role(
+    State(state): State<AppState>,
+    caller: Caller,
+    path: Ids<ClusterId, String>,
+) -> Result<StatusCode, ApiProblem> {
+    change(&state, &caller, path, EtcdChange::DeleteRole).await
+}
+
+async fn change(
+    state: &AppState,
+    caller: &Caller,
+    Ids(id, name): Ids<ClusterId, String>,
+    change: EtcdChange,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.keys.change_etcd_auth(&permit, name, change).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
