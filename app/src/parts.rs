@@ -90,6 +90,7 @@ pub(crate) enum ChangePage {
 #[derive(Clone, Copy)]
 pub(crate) enum UpkeepPage {
     ClusterConfig,
+    ClusterSecurity,
     ClusterLogs,
     ClusterBackups,
     Hosts,
@@ -147,6 +148,7 @@ fn changes(page: ChangePage) -> Result<AnyView, SplitLoaderError> {
 fn upkeep(page: UpkeepPage) -> Result<AnyView, SplitLoaderError> {
     Ok(match page {
         UpkeepPage::ClusterConfig => cluster::Config(),
+        UpkeepPage::ClusterSecurity => cluster::Security(),
         UpkeepPage::ClusterLogs => cluster::Logs(),
         UpkeepPage::ClusterBackups => cluster::Backups(),
         UpkeepPage::Hosts => Hosts(),

@@ -60,6 +60,16 @@ pub(crate) fn cluster_config(id: &ClusterId) -> String {
     format!("/clusters/{id}/config")
 }
 
+/// Certificates, etcd users and client configuration of a cluster.
+pub(crate) fn cluster_security(id: &ClusterId) -> String {
+    format!("/clusters/{id}/security")
+}
+
+/// The review that enables or disables etcd's authentication.
+pub(crate) fn set_authentication(id: &ClusterId, enabled: bool) -> String {
+    format!("/clusters/{id}/change/set_authentication/{}", if enabled { "on" } else { "off" })
+}
+
 /// The wizard that takes a cluster down to fewer voters.
 pub(crate) fn shrink(id: &ClusterId) -> String {
     format!("/clusters/{id}/shrink")

@@ -16,6 +16,7 @@ pub(crate) mod oidc;
 pub(crate) mod opened;
 pub(crate) mod operations;
 pub(crate) mod releases;
+pub(crate) mod security;
 pub(crate) mod serving;
 pub(crate) mod snapshots;
 pub(crate) mod tokens;

@@ -10,6 +10,7 @@ mod clusters;
 mod console;
 mod credentials;
 mod drills;
+mod etcd_users;
 mod fleet;
 mod host_cas;
 mod hosts;
@@ -111,6 +112,9 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(clusters::list_cluster_survivors))
         .routes(routes!(clusters::list_cluster_journals))
         .routes(routes!(clusters::list_cluster_patroni_scopes))
+        .routes(routes!(etcd_users::get_etcd_auth))
+        .routes(routes!(etcd_users::put_etcd_user, etcd_users::delete_etcd_user))
+        .routes(routes!(etcd_users::put_etcd_role, etcd_users::delete_etcd_role))
         .routes(routes!(snapshots::list_backups))
         .routes(routes!(snapshots::get_cluster_backups))
         .routes(routes!(snapshots::take_snapshot))

@@ -10,12 +10,14 @@ mod members;
 mod no_quorum;
 mod notes;
 mod patroni;
+mod security;
 mod trends;
 mod two_persons;
 
 pub(crate) use backups::Backups;
 pub(crate) use config::Config;
 pub(crate) use logs::Logs;
+pub(crate) use security::Security;
 
 use crate::{
     clock::Clock,
@@ -173,6 +175,7 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
     view! {
         {head(view.clone())}
         {no_quorum::note(view.clone(), dangerous)}
+        {security::overview_warning(&view)}
         {host_tasks(memo(move || tasks.get()), again)}
         <section class="panel" aria-label="Members">
             <div class="panel-head">
@@ -305,6 +308,7 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
             {may(Action::ViewKeys).then(|| tab(routes::cluster_keys(&id), "Keys"))}
             {may(Action::ViewKeys).then(|| tab(routes::cluster_leases(&id), "Leases"))}
             {tab(routes::cluster_backups(&id), "Backups")}
+            {tab(routes::cluster_security(&id), "Security")}
             {may(Action::CheckHosts).then(|| tab(routes::cluster_config(&id), "Config"))}
             {may(Action::CheckHosts).then(|| tab(routes::cluster_logs(&id), "Logs"))}
             {tab(routes::cluster_operations(&id), "Operations")}

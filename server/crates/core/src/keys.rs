@@ -5,6 +5,7 @@ mod browse;
 pub(crate) mod client;
 mod compare;
 mod edit;
+mod etcd_users;
 mod export;
 mod files;
 mod follow;
@@ -23,6 +24,7 @@ mod work;
 
 pub(crate) use self::opened::Opened;
 pub use edit::MovePermit;
+pub use etcd_users::EtcdChange;
 pub use export::{Export, ExportQuery};
 pub(crate) use files::KEPT_MILLIS;
 pub use kept::Download;

@@ -5,6 +5,7 @@
 //! answers of several members mean together is `core::live`'s.
 
 mod access;
+mod auth;
 mod client;
 mod content;
 mod endpoint;

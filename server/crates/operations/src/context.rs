@@ -69,6 +69,12 @@ pub trait Inventory: Send + Sync {
     /// In words: there is none of this id, or it cannot be unsealed.
     async fn access(&self, id: &SecretId) -> Result<Access, String>;
 
+    /// Adds a login to the credentials `id`, which are created if necessary. A stored login of the same user keeps its password.
+    ///
+    /// # Errors
+    /// The store failed.
+    async fn store_login(&self, id: &SecretId, user: &str, password: SecretString) -> Result<(), String>;
+
     /// A host offered another key than the pinned one: a person has to decide before anything is sent to it again.
     fn key_changed(&self, host: &HostId);
 

@@ -1,6 +1,7 @@
 //! Effects and conditions as data. Invariant: serialisable, complete and free of secrets, so that a plan stored in the
 //! database can be resumed by another process, shown and printed; running them lives in `executor`.
 
+mod auth;
 mod cluster_update;
 mod host_task;
 mod keys;
@@ -8,6 +9,7 @@ mod member;
 mod snapshot;
 mod ssh_key;
 
+pub use auth::AuthCall;
 pub use cluster_update::ClusterUpdate;
 pub use host_task::HostPart;
 pub(crate) use keys::below;
@@ -271,6 +273,13 @@ pub enum Effect {
         cluster: ClusterTarget,
         /// What.
         call: KeysCall,
+    },
+    /// A change to etcd's authentication.
+    Auth {
+        /// The cluster.
+        cluster: ClusterTarget,
+        /// The change.
+        call: AuthCall,
     },
     /// Snapshots are taken, and brought where they are restored.
     Snapshot(SnapshotWork),

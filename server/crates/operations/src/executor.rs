@@ -18,6 +18,7 @@ use std::{
 };
 
 mod alarm_calls;
+mod auth_calls;
 mod etcd_calls;
 mod failure;
 mod jobs;
@@ -227,6 +228,7 @@ impl StepExecutor {
                 self.clear_alarms(place, cluster, quota.0, *corrupt).await
             }
             Effect::Keys { cluster, call } => self.keys_call(place, cluster, call).await,
+            Effect::Auth { cluster, call } => self.auth_call(place, cluster, call).await,
             Effect::Snapshot(work) => self.snapshot_work(place, work).await,
             Effect::SshKey(work) => {
                 let host = if let Place::Host { id, .. } = place { Some(id) } else { None };

@@ -1,7 +1,7 @@
 //! A plan as a person reads it. Invariant: made from the same data that the executor runs, nothing is added or hidden.
 
 use crate::{
-    effect::{Action, Condition, Effect, Place, SnapshotWork},
+    effect::{Action, AuthCall, Condition, Effect, Place, SnapshotWork},
     plan::{Lane, Plan, Step},
     runbook, shell,
 };
@@ -98,6 +98,8 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         },
         Effect::Keys { call, .. } => EffectView::Etcd { call: call.words() },
         Effect::Member { call, .. } => EffectView::Etcd { call: call.words() },
+        Effect::Auth { call: call @ AuthCall::StoreLogin { .. }, .. } => EffectView::Record { what: call.summary() },
+        Effect::Auth { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::SshKey(work) => EffectView::Record { what: work.words(&host) },
         Effect::UpdateCluster(update) => EffectView::Record { what: update.summary() },

@@ -15,6 +15,7 @@ use quorate_domain::{
 use std::fmt::Write as _;
 
 mod alarms;
+mod auth;
 mod etcdctl;
 mod left;
 mod members;
@@ -199,6 +200,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::ClearAlarms { cluster, quota, corrupt } => alarms::clear(logins, login, cluster, quota.0, *corrupt),
         Effect::Member { cluster, call, deadline_seconds } => members::call(login, cluster, call, *deadline_seconds),
         Effect::Keys { cluster, call } => by_hand(cluster, call),
+        Effect::Auth { cluster, call } => auth::call(login, cluster, call),
         Effect::Snapshot(work) => snapshots::work(logins, login, work),
         Effect::SshKey(work) => by_console(*work, &login.destination),
         // A command, because a lane of nothing else must not be empty.

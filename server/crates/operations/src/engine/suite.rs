@@ -271,6 +271,7 @@ fn plans() -> Vec<Plan> {
         return_from_restore::tests::sample_plan(),
         rolling_restart::tests::sample_plan(),
         rotate_ssh_key::tests::sample_plan(),
+        crate::kinds::set_authentication::tests::sample_plan(),
         shrink_cluster::tests::sample_plan(),
         uninstall_cluster::tests::sample_plan(),
         update_member_urls::tests::sample_plan(),

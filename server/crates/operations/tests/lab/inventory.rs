@@ -74,6 +74,9 @@ impl Inventory for Known {
     async fn access(&self, _id: &SecretId) -> Result<Access, String> {
         Err("no secrets here".into())
     }
+    async fn store_login(&self, _id: &SecretId, _user: &str, _password: SecretString) -> Result<(), String> {
+        Err("no secrets here".into())
+    }
     fn key_changed(&self, _host: &HostId) {}
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
         let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
