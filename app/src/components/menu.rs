@@ -13,6 +13,8 @@ pub(crate) enum Does {
     Go(Signal<String>),
     /// It does something on this page.
     Press(Callback<()>),
+    /// It leads to this path, unless there is a reason against it, which is shown instead.
+    GoUnless(Signal<String>, Signal<Option<String>>),
 }
 
 /// An entry: its words and what it does.
@@ -83,6 +85,15 @@ impl Menu {
                 </li>
             }
             .boxed(),
+            Does::GoUnless(href, refusal) => match refusal.get_untracked() {
+                None => self.entry(words, Does::Go(href)),
+                Some(why) => view! {
+                    <li role="none">
+                        <span role="menuitem" tabindex="-1" class="menu-item" aria-disabled="true">{words}<small>{why}</small></span>
+                    </li>
+                }
+                .boxed(),
+            },
             Does::Press(press) => view! {
                 <li role="none">
                     <button

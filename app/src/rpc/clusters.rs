@@ -8,8 +8,8 @@ use leptos::prelude::*;
 #[cfg(feature = "ssr")]
 use quorate_core::Material;
 use quorate_domain::{
-    ClusterId, SecretId, SnapshotId,
-    cluster::{ClusterEvent, ClusterView},
+    ClusterId, HostId, SecretId, SnapshotId,
+    cluster::{Capability, ClusterEvent, ClusterView, Reach},
     config::MemberConfig,
     host_task::HostTask,
     patroni::PatroniScope,
@@ -28,6 +28,8 @@ pub(crate) struct ClusterPage {
     pub(crate) tasks: Vec<HostTask>,
     /// How its backups stand.
     pub(crate) backups: BackupHealth,
+    /// The operations that it allows.
+    pub(crate) capabilities: Vec<Capability>,
 }
 
 /// All clusters.
@@ -44,8 +46,9 @@ pub(crate) async fn cluster(id: ClusterId) -> Result<ClusterPage, AppError> {
     let view = console.clusters.cluster(&permit).await?;
     let events = console.clusters.cluster_events(&permit, None, 50).await?;
     let tasks = console.operations.cluster_host_tasks(&permit).await?;
+    let capabilities = console.operations.capabilities(&permit).await?;
     let (_, permit) = permitted_in::<act::ViewSnapshots>(Scope::Cluster(id)).await?;
-    Ok(ClusterPage { view, events, tasks, backups: console.backups.backup_health(&permit).await? })
+    Ok(ClusterPage { view, events, tasks, capabilities, backups: console.backups.backup_health(&permit).await? })
 }
 
 /// Older events.
@@ -67,6 +70,33 @@ pub(crate) async fn keep_credentials(
     let (console, permit) = permitted::<act::RunDangerous>().await?;
     let (key, password) = (key.into_secret(), password.into_secret());
     Ok(console.clusters.keep_access(&permit, &Material { ca, certificate, key, user, password }).await?)
+}
+
+/// Credentials from a form. An empty field was not filled in.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NewCredentials {
+    pub(crate) ca: String,
+    pub(crate) certificate: String,
+    pub(crate) key: SecretInput,
+    pub(crate) user: String,
+    pub(crate) password: SecretInput,
+}
+
+/// Verifies and saves the connection mode and the credentials.
+#[server(prefix = "/rpc", endpoint = "set_connection", protocol = Wire)]
+pub(crate) async fn set_connection(id: ClusterId, reach: Reach, credentials: NewCredentials) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    let NewCredentials { ca, certificate, key, user, password } = credentials;
+    let material = Material { ca, certificate, key: key.into_secret(), user, password: password.into_secret() };
+    Ok(console.operations.set_connection(&permit, Some(reach), material).await?)
+}
+
+/// Verifies and saves the host of a member.
+#[server(prefix = "/rpc", endpoint = "set_member_host", protocol = Wire)]
+pub(crate) async fn set_member_host(id: ClusterId, member: String, host: Option<HostId>) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+    console.operations.set_member_host(&permit, &member, host).await?;
+    Ok(())
 }
 
 /// What lies on the hosts of a cluster, read now.

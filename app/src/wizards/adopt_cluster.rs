@@ -153,8 +153,7 @@ fn view(form: Form, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> 
                 <Field label="Cluster name" name="name" value=form.name error=t.field("name") hint="The name shown in this console."/>
                 <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=t.field("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
                 <Select label="Or a member's host" name="host" value=form.host options=choices error=t.field("host") hint="The endpoint is read from the etcd on this host."/>
-                <Select label="Connection mode" name="reach" value=form.reach options=reach hint="With SSH, every member's host must be registered, and the client port can stay closed to the \
-                 console."/>
+                <Select label="Connection mode" name="reach" value=form.reach options=reach hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
             </section>
             <details class="panel" open=move || folded.get()>
                 <summary><h2>"Certificates and credentials"</h2><span class="muted">"optional; stored encrypted and never shown again"</span></summary>

@@ -33,6 +33,18 @@ pub struct Credentials {
     pub password: Option<SecretString>,
 }
 
+impl From<Credentials> for Material {
+    fn from(Credentials { ca, certificate, key, user, password }: Credentials) -> Self {
+        Self {
+            ca: ca.unwrap_or_default(),
+            certificate: certificate.unwrap_or_default(),
+            key: key.unwrap_or_default(),
+            user: user.unwrap_or_default(),
+            password: password.unwrap_or_default(),
+        }
+    }
+}
+
 /// Reference to stored credentials.
 #[derive(Serialize, ToSchema)]
 pub struct KeptCredentials {
@@ -51,9 +63,6 @@ pub async fn keep_credentials(
     Body(request): Body<Credentials>,
 ) -> Result<(StatusCode, Json<KeptCredentials>), ApiProblem> {
     let permit = caller.permit::<act::RunDangerous>(&state.console).await?;
-    let Credentials { ca, certificate, key, user, password } = request;
-    let (ca, certificate, user) = (ca.unwrap_or_default(), certificate.unwrap_or_default(), user.unwrap_or_default());
-    let (key, password) = (key.unwrap_or_default(), password.unwrap_or_default());
-    let id = state.console.clusters.keep_access(&permit, &Material { ca, certificate, key, user, password }).await?;
+    let id = state.console.clusters.keep_access(&permit, &request.into()).await?;
     Ok((StatusCode::CREATED, Json(KeptCredentials { id })))
 }

@@ -1,6 +1,6 @@
 //! The Actions menu in a cluster's header, and the controls that start membership changes.
 
-use super::{Forget, notes, two_persons};
+use super::{Forget, capabilities::Capabilities, connection, notes, two_persons};
 use crate::{
     components::{
         badge::Tone,
@@ -19,7 +19,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action,
-    cluster::{ClusterView, HealthReason},
+    cluster::{ClusterView, HealthReason, Scheme},
     host::HostSummary,
     operation::OperationKind,
 };
@@ -27,21 +27,31 @@ use quorate_domain::{
 /// The maximum number of hosts offered below the members table. The wizard lists all hosts.
 const HOSTS_OFFERED: usize = 6;
 
-/// The Actions menu and its dialogs. None of these actions needs quorum.
+/// The Actions menu and its dialogs.
 pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let session = Session::get();
     let may = |action| session.may_in(Some(&id), action);
     let (tend, dangerous, forget) = (may(Action::TendClusters), may(Action::RunDangerous), may(Action::ForgetClusters));
     let (labels, maintenance) = (RwSignal::new(false), RwSignal::new(false));
-    let (rule, removal) = (RwSignal::new(false), RwSignal::new(false));
+    let (rule, removal, connect) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
     let opens = |dialog: RwSignal<bool>| Does::Press(Callback::new(move |()| dialog.set(true)));
-    let uninstall = Does::Go(Signal::stored(kinds::path(&id, OperationKind::UninstallCluster, None)));
+    let capabilities = Capabilities::get();
+    let starts = |kind| {
+        Does::GoUnless(Signal::stored(kinds::path(&id, kind, None)), Signal::derive(move || capabilities.refusal(kind)))
+    };
+    let (tls, plain_peers) = view.with_untracked(|v| {
+        (v.scheme == Scheme::Https, v.members.iter().flat_map(|m| &m.peer_urls).any(|url| url.starts_with("http:")))
+    });
     let entries: Vec<Entry> = [
         (tend, "Edit labels…", opens(labels)),
         (tend, "Schedule maintenance…", opens(maintenance)),
         (dangerous, "Two-person rule…", opens(rule)),
-        (dangerous, "Uninstall cluster…", uninstall),
+        (dangerous, "Connection…", opens(connect)),
+        (dangerous && (!tls || plain_peers), "Enable TLS…", starts(OperationKind::EnableTls)),
+        (dangerous && tls, "Renew certificates…", starts(OperationKind::RenewCertificates)),
+        (dangerous && tls, "Rotate CA…", starts(OperationKind::RotateCa)),
+        (dangerous, "Uninstall cluster…", starts(OperationKind::UninstallCluster)),
         (forget, "Remove from console…", opens(removal)),
     ]
     .into_iter()
@@ -54,8 +64,10 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     let button = menu("Actions", ("button", content), Signal::stored(String::new()), entries);
     let note_dialogs = tend.then(|| notes::dialogs(view.clone(), labels, maintenance));
     let rule_dialog = dangerous.then(|| two_persons::dialog(view.clone(), rule));
+    let connection_dialog = dangerous.then(|| connection::dialog(view.clone(), connect));
     let removal_dialog = forget.then(|| view! { <Forget view=view open=removal/> }.boxed());
-    view! { <div class="page-actions">{button}{note_dialogs}{rule_dialog}{removal_dialog}</div> }.boxed()
+    view! { <div class="page-actions">{button}{note_dialogs}{rule_dialog}{connection_dialog}{removal_dialog}</div> }
+        .boxed()
 }
 
 /// Why members cannot be changed or restarted now, if they cannot.
@@ -67,22 +79,27 @@ pub(super) fn blocked(view: &ClusterView) -> Option<&'static str> {
     }
 }
 
-/// The buttons above the members table. Without quorum they are disabled, and the reason is shown.
+/// The buttons above the members table. A button that cannot work is disabled, and the reason is shown.
 pub(super) fn member_buttons(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let reason = memo(move || view.with(blocked));
+    let capabilities = Capabilities::get();
     let buttons = move || {
-        let why = reason.get();
-        let button = |look: Look, href: String, label: &'static str| {
-            if why.is_some() {
+        let mut why = None;
+        let mut button = |look: Look, kind, label: &'static str| match reason
+            .get()
+            .map(str::to_owned)
+            .or_else(|| capabilities.refusal(kind))
+        {
+            Some(refusal) => {
+                why = Some(refusal);
                 view! { <Button label=label look=look disabled=true/> }.boxed()
-            } else {
-                link_button(look, href, label)
             }
+            None => link_button(look, kinds::path(&id, kind, None), label),
         };
-        let restart = button(Look::Plain, kinds::path(&id, OperationKind::RollingRestart, None), "Rolling restart");
-        let shrink = button(Look::Plain, routes::shrink(&id), "Shrink…");
-        let add = button(Look::Primary, routes::add_member(&id), "Add members");
+        let restart = button(Look::Plain, OperationKind::RollingRestart, "Rolling restart");
+        let shrink = button(Look::Plain, OperationKind::ShrinkCluster, "Shrink…");
+        let add = button(Look::Primary, OperationKind::AddMember, "Add members");
         let note = why.map(|text| view! { <p class="muted actions-reason">{text}</p> }.boxed());
         view! { {note}{restart}{shrink}{add} }.into_any()
     };
@@ -97,7 +114,11 @@ fn is_ready(host: &HostSummary) -> bool {
 /// A link for each ready host, which opens the plan that adds it with the default options.
 pub(super) fn ready_hosts(view: ClusterSignal) -> AnyView {
     let wizard = view.with_untracked(|v| routes::add_member(&v.id));
-    let possible = memo(move || view.with(|v| v.operation.is_none() && blocked(v).is_none()));
+    let capabilities = Capabilities::get();
+    let possible = memo(move || {
+        view.with(|v| v.operation.is_none() && blocked(v).is_none())
+            && capabilities.refusal(OperationKind::AddMember).is_none()
+    });
     // The browser loads the hosts when the event stream connects.
     let hosts = live_hosts(Vec::new());
     let offers = memo(move || {

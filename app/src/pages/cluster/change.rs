@@ -1,6 +1,7 @@
 //! What can be done with a member, and what each would leave, said before anything is chosen. Invariant: the verdicts are
 //! `domain::quorum`'s on the view as it is shown; the plan and the step ask again.
 
+use super::capabilities::Capabilities;
 use crate::{
     components::{button::Look, dialog::Dialog, icon::Icon},
     data::{Boxed, memo},
@@ -85,11 +86,21 @@ pub(super) fn dialog(view: ClusterSignal, chosen: Chosen) -> AnyView {
             chosen.set(None);
         }
     });
+    let capabilities = Capabilities::get();
+    let limited = move |offer: Offer| match capabilities.refusal(offer.kind) {
+        Some(words) => Offer { words, possible: false, ..offer },
+        None => offer,
+    };
     let shown = memo(move || {
         let id = chosen.get()?;
         view.with(|v| {
             let member = v.members.iter().find(|m| m.id.to_string() == id)?;
-            Some((v.id.clone(), member.id, member.name.clone(), offers(v, member)))
+            Some((
+                v.id.clone(),
+                member.id,
+                member.name.clone(),
+                offers(v, member).into_iter().map(limited).collect::<Vec<_>>(),
+            ))
         })
     });
     let title =

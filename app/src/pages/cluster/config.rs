@@ -1,7 +1,7 @@
 //! The configuration of a cluster as it lies on its hosts: what each member has, and where it drifted. Invariant: read by the
 //! browser's request and never while the page is rendered, because it goes to every host.
 
-use super::below_head;
+use super::{below_head, capabilities::Capabilities};
 use crate::{
     components::{
         badge::{Tone, badge},
@@ -51,6 +51,13 @@ fn configurations(view: ClusterSignal) -> AnyView {
     let repair = kinds::path(&id, OperationKind::RepairDrift, None);
     let settings = routes::cluster_settings(&id);
     let may = Session::get().may_in(Some(&id), Action::RunDangerous);
+    let capabilities = Capabilities::get();
+    let change = move || match capabilities.refusal(OperationKind::EditSettings) {
+        Some(why) => {
+            view! { <p class="muted actions-reason">{why}</p><Button label="Change settings…" disabled=true/> }.boxed()
+        }
+        None => link_button(Look::Plain, settings.clone(), "Change settings…"),
+    };
     let drifted = move || found.with(|f| f.as_ref().is_some_and(|all| all.iter().any(repairable)));
     view! {
         <section class="panel" aria-label="Configuration">
@@ -58,7 +65,7 @@ fn configurations(view: ClusterSignal) -> AnyView {
                 <h2>"Configuration"</h2>
                 <div class="page-actions">
                     <Button label="Refresh" busy=task.busy on_press=read/>
-                    {may.then(|| link_button(Look::Plain, settings, "Change settings…"))}
+                    {move || may.then(&change)}
                     {move || (may && drifted()).then(|| link_button(Look::Primary, repair.clone(), "Repair…"))}
                 </div>
             </div>

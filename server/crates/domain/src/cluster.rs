@@ -10,7 +10,7 @@ mod health;
 mod layout;
 
 pub use alarm::{Alarm, CORRUPT, NOSPACE, alarms};
-pub use capabilities::{Capability, capabilities, capability};
+pub use capabilities::{Capability, capabilities, capability, capability_checks};
 pub use client_url::{client_url, is_local_url};
 pub use health::{Health, HealthLevel, HealthReason};
 pub use layout::{GUIDES_UNIT, Layout};

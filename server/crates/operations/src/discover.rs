@@ -1,21 +1,20 @@
-//! How an etcd that somebody else installed is started on a host: its process tells. Invariant: looks only; of its
-//! environment nothing but etcd's own settings is kept. What lies on hosts that an install made is `drift`'s business.
+//! Finds the etcd servers on a host and how they are started. Changes nothing.
 
+mod locate;
 mod process;
 
+pub(crate) use locate::{Location, Locator};
 pub(crate) use process::Process;
 
-use crate::steps::HOST_DIR;
-use process::{Raw, listeners};
-use quorate_domain::etcd_conf::DROP_IN_PATH;
+use crate::{config::MemberConfig, steps::HOST_DIR};
+use process::{LIST, Running, layout_of};
+use quorate_domain::{cluster::Layout, etcd_conf::DROP_IN_PATH};
 use quorate_remote::{Command, Host};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(10);
-/// A configuration is a page; what is longer is not one.
-const CAP: usize = 64 << 10;
 
-/// Signs of others who look after etcd on a host: a path, and who makes it.
+/// Signs of other management tools: a path, and the tool that creates it.
 const SIGNS: [(&str, &str); 8] = [
     (HOST_DIR, QUORATE),
     // Version 0.1.0. The parent directory alone can be a console's own data directory.
@@ -29,7 +28,7 @@ const SIGNS: [(&str, &str); 8] = [
 ];
 /// A sign of a console, which can be this one.
 const QUORATE: &str = "another Quorate console";
-/// What tools write into files that they keep.
+/// What tools write into the files that they manage.
 const WORDS: [(&str, &str); 6] = [
     ("ansible managed", "Ansible"),
     ("managed by ansible", "Ansible"),
@@ -39,55 +38,85 @@ const WORDS: [(&str, &str); 6] = [
     ("managed by salt", "Salt"),
 ];
 
-/// Every etcd that listens on a host.
+/// Prints the name of each service whose start command mentions etcd.
+const UNITS: &str = r#"grep -ls '^ExecStart=.*etcd' /etc/systemd/system/*.service /usr/lib/systemd/system/*.service \
+  /lib/systemd/system/*.service | sed 's|.*/||' | sort -u"#;
+
+/// Every etcd server that runs on a host.
 ///
 /// # Errors
-/// Why the host was not asked, in words.
+/// A command could not be run.
 pub(crate) async fn processes(host: &Host) -> Result<Vec<Process>, String> {
     let mut found = Vec::new();
-    for (pid, ports) in listeners(&ask(host, &["ss", "-Hltnp"]).await?) {
-        let proc = |file: &str| format!("/proc/{pid}/{file}");
-        let mut raw = Raw {
-            ports,
-            arguments: ask(host, &["cat", &proc("cmdline")]).await?,
-            environment: ask(host, &["cat", &proc("environ")]).await?,
-            cgroup: ask(host, &["cat", &proc("cgroup")]).await?,
-            directory: ask(host, &["readlink", &proc("cwd")]).await?.trim().to_owned(),
-            ..Raw::default()
-        };
-        if let Some(path) = raw.conf_path() {
-            raw.conf = Some(ask(host, &["cat", "--", &path]).await?).filter(|text| !text.is_empty());
+    for running in Running::parse(&ask(host, Command::script(LIST, &[])).await?) {
+        let mut yaml = None;
+        if let Some(path) = running.config_file() {
+            // A container has its own file system.
+            let path = format!("/proc/{}/root{path}", running.pid);
+            yaml = Some(ask(host, Command::new(["cat", "--", &path])).await?);
         }
-        if let Some(unit) = raw.unit() {
-            let main = ask(host, &["systemctl", "show", "--property=MainPID", "--value", "--", &unit]).await?;
-            raw.main = main.trim() == pid.to_string();
-            raw.unit_text = ask(host, &["systemctl", "cat", "--", &unit]).await?;
+        let process = Process::of(&running.settings(yaml.as_deref()), &running.directory);
+        // A temporary etcd listens on Unix sockets only.
+        if !process.ports.is_empty() {
+            let (layout, config) = layout(host, &running).await?;
+            found.push(Process { layout, config, ..process });
         }
-        found.push(raw.read());
     }
     Ok(found)
 }
 
-/// Who else looks after etcd on a host. `own`: this console has worked there before.
+async fn layout(host: &Host, running: &Running) -> Result<(Layout, Option<MemberConfig>), String> {
+    let unit = match running.unit() {
+        Ok(unit) => unit,
+        Err(why) => return Ok((Layout::unmanaged(why), None)),
+    };
+    let why = match MemberConfig::read(host, &unit).await {
+        Ok(config) => return Ok((layout_of(&config), Some(config))),
+        Err(why) => why,
+    };
+    let show = Command::new(["systemctl", "show", "--property=MainPID", "--property=FragmentPath", "--", &unit]);
+    let shown = ask(host, show).await?;
+    let value = |key: &str| shown.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+    // A unit that only happens to contain the process, such as sshd's or cron's, must never be stopped.
+    let layout = match running.is_started_by(value("MainPID=")) {
+        true => Layout { conf: value("FragmentPath=").to_owned(), unit, not_here: why },
+        false => Layout::unmanaged("its etcd has no systemd unit of its own"),
+    };
+    Ok((layout, None))
+}
+
+/// The etcd servers that the units of a host would start, whether they run or not.
+async fn installed(host: &Host) -> Result<Vec<Process>, String> {
+    let mut found = Vec::new();
+    for unit in ask(host, Command::script(UNITS, &[])).await?.lines() {
+        if let Ok(config) = MemberConfig::read(host, unit).await {
+            let process = Process::of(config.settings(), &config.working_directory);
+            found.push(Process { layout: layout_of(&config), config: Some(config), ..process });
+        }
+    }
+    Ok(found)
+}
+
+/// Other tools that may manage etcd on a host. `own`: this console has worked there before.
 ///
 /// # Errors
-/// Why the host was not asked, in words.
+/// A command could not be run.
 pub(crate) async fn others(host: &Host, process: Option<&Process>, own: bool) -> Result<Vec<&'static str>, String> {
-    let mut argv = vec!["ls", "-d", "--"];
-    argv.extend(SIGNS.iter().map(|(path, _)| *path));
-    let listed = ask(host, &argv).await?;
+    let listed = ask(host, Command::new(["ls", "-d", "--"]).args(SIGNS.map(|(path, _)| path))).await?;
     let mut found: Vec<&str> =
         SIGNS.iter().filter(|(path, _)| listed.lines().any(|l| l == *path)).map(|s| s.1).collect();
-    let text = process.map(|p| format!("{}\n{}", p.conf.as_deref().unwrap_or_default(), p.unit_text).to_lowercase());
-    found.extend(WORDS.iter().filter(|(words, _)| text.as_ref().is_some_and(|t| t.contains(words))).map(|w| w.1));
+    for file in process.and_then(|process| process.config.as_ref()).into_iter().flat_map(MemberConfig::files) {
+        let text = file.text.to_lowercase();
+        found.extend(WORDS.iter().filter(|(words, _)| text.contains(words)).map(|w| w.1));
+    }
     found.retain(|who| !(own && *who == QUORATE));
     found.sort_unstable();
     found.dedup();
     Ok(found)
 }
 
-/// What a command prints; a file that is not there prints nothing.
-async fn ask(host: &Host, argv: &[&str]) -> Result<String, String> {
-    let command = Command::new(argv.iter().copied()).root().deadline(DEADLINE).cap(CAP);
-    Ok(host.run(command).await.map_err(|error| error.to_string())?.text().into_owned())
+/// The output of a command, whatever its exit status.
+async fn ask(host: &Host, command: Command) -> Result<String, String> {
+    let output = host.run(command.root().deadline(DEADLINE)).await.map_err(|error| error.to_string())?;
+    Ok(output.text().into_owned())
 }

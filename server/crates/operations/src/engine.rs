@@ -114,6 +114,7 @@ impl Engine {
     pub async fn plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
+        self.0.planner.check_capability(kind, &mut plan).await?;
         self.0.planner.warn_of_patroni(kind, &mut plan).await;
         Ok(plan)
     }
@@ -132,7 +133,8 @@ impl Engine {
     /// # Errors
     /// No such cluster or snapshot, or the store failed.
     pub async fn survivors(&self, cluster: &ClusterId, also: Option<&SnapshotId>) -> Result<Survivors, PlanError> {
-        kinds::rescue_cluster::survivors(&self.0.planner, cluster, also).await
+        let survivors = kinds::rescue_cluster::survivors(&self.0.planner, cluster, also).await?;
+        self.0.planner.check_recovery(survivors).await
     }
 
     /// What plans look with.

@@ -6,18 +6,19 @@ use crate::{
     context::Planner,
     effect::{ClusterTarget, MemberRef, MemberTarget},
     error::OperationError,
+    route,
 };
 use futures::future::{join_all, select_ok};
 use quorate_domain::{
     HostId, MemberId,
-    cluster::{ClusterMemberRecord, MemberRole, Reach},
+    cluster::{ClusterMemberRecord, MemberRole, Reach, client_url},
     host::HostSummary,
     names::split_url,
     quorum::{Roster, Standing},
     version::Version,
 };
 use quorate_etcd::{
-    Access, Consistency, EtcdError, ListedMember, MemberClient, MemberEndpoint, MemberList, StatusReply, Via,
+    Access, Consistency, EtcdError, ListedMember, MemberClient, MemberEndpoint, MemberList, StatusReply,
 };
 use quorate_store::StoreError;
 use std::{collections::BTreeMap, time::Duration};
@@ -88,16 +89,13 @@ impl Planner {
     /// # Errors
     /// In words: no way to its host, or a URL that is none.
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
-        let via = match (cluster.reach, &member.host) {
-            (Reach::Direct, _) if !member.loopback => Via::Direct,
-            (_, None) => return Err("no registered host for the SSH tunnel".into()),
-            (_, Some(host)) => {
-                let host = self.connect(host, &member.name).await.map_err(|e| e.to_string())?;
-                let (address, port) = split_url(&member.client_url)?;
-                let address = if member.loopback { LOOPBACK.to_owned() } else { address };
-                Via::Unix(host.tunnel(&address, port).await.map_err(|e| e.to_string())?)
-            }
+        let (reach, url) = match member.loopback {
+            true => (Reach::Ssh, format!("http://{LOOPBACK}:{}", split_url(&member.client_url)?.1)),
+            false => (cluster.reach, member.client_url.clone()),
         };
+        let host = member.host.clone();
+        let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(|e| e.to_string()) });
+        let via = route::via(reach, &url, host).await?;
         let access = match &cluster.access {
             Some(id) => self.inventory.access(id).await?,
             None => Access::default(),
@@ -251,7 +249,7 @@ pub(crate) fn stranger(listed: &ListedMember) -> MemberTarget {
     MemberTarget {
         name: listed.name.clone(),
         host: None,
-        client_url: listed.client_urls.first().cloned().unwrap_or_default(),
+        client_url: client_url(&listed.client_urls, &listed.peer_urls, None).unwrap_or_default(),
         peer_url: listed.peer_urls.first().cloned().unwrap_or_default(),
         loopback: false,
     }

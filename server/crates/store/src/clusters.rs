@@ -8,7 +8,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, HostId, SecretId,
-    cluster::{ClusterMemberRecord, ClusterRecord},
+    cluster::{ClusterMemberRecord, ClusterRecord, Reach},
     wide::Wide,
 };
 use sqlx::sqlite::SqliteRow;
@@ -195,6 +195,21 @@ impl Tx {
             sqlx::query("UPDATE clusters SET quota = coalesce(?, quota), token = coalesce(?, token) WHERE id = ?");
         let query = query.bind(quota.map(|quota| quota.to_string())).bind(token).bind(id.as_str());
         self.change(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
+    }
+
+    /// Sets the connection mode, and the credentials unless they are `None`.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn set_cluster_connection(
+        &mut self,
+        id: &ClusterId,
+        reach: Reach,
+        access: Option<&SecretId>,
+    ) -> Result<()> {
+        let query = sqlx::query("UPDATE clusters SET reach = ?, access = coalesce(?, access) WHERE id = ?");
+        let query = query.bind(cells::word("reach", &reach)?).bind(access.map(SecretId::as_str)).bind(id.as_str());
+        self.change(query, "changing a cluster's connection", || StoreError::not_found("cluster", id)).await
     }
 
     /// Takes back what an operation registered, which claims the cluster itself; one that is not there is fine. An operation

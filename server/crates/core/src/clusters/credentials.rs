@@ -39,7 +39,8 @@ impl Clusters {
     /// A kept access, unsealed.
     pub(crate) async fn access(&self, id: &SecretId) -> Result<Access, String> {
         let text = self.store.secret(id, CLUSTER_ACCESS).await.map_err(|error| crate::error::chain(&error))?;
-        let text = text.ok_or("the cluster's credentials are no longer stored: adopt the cluster again")?;
+        let text =
+            text.ok_or("the cluster's credentials are no longer stored: enter them under Actions → Connection")?;
         Material::read(&text)?.access().map_err(|bad| bad.message)
     }
 }

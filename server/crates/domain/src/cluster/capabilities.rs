@@ -3,7 +3,12 @@
 //! The answer depends only on stored facts. Quorum, disk space and other changing conditions are checks of a plan.
 
 use super::{ClusterMemberRecord, ClusterRecord, Scheme};
-use crate::{operation::OperationKind, pki::ClusterPki, version::Version};
+use crate::{
+    operation::OperationKind,
+    pki::ClusterPki,
+    plan::{Check, Verdict},
+    version::Version,
+};
 use serde::{Deserialize, Serialize};
 
 const REGISTER: &str = "Register the host, then select it under Actions → Connection";
@@ -49,6 +54,36 @@ pub fn capability(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind)
     let Limit { possible, reason, remedy } =
         limit.unwrap_or(Limit { possible: true, reason: String::new(), remedy: "" });
     Capability { kind: kind.name().into(), possible, reason, remedy: remedy.into() }
+}
+
+/// A summary for people: one passed check for the unrestricted kinds, and a warning for each restriction. Kinds that make no sense
+/// for a cluster with this `scheme` are left out.
+pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Check> {
+    use OperationKind as K;
+    let relevant = |kind: &K| match kind {
+        K::AdoptCluster | K::FinishRemoval | K::InstallCluster | K::RotateSshKey => false,
+        K::EnableTls => scheme == Scheme::Http,
+        K::RenewCertificates | K::RotateCa => scheme == Scheme::Https,
+        _ => true,
+    };
+    let mut groups: Vec<(&Capability, Vec<&str>)> = Vec::new();
+    for capability in capabilities {
+        let Some(kind) = K::parse(&capability.kind).filter(relevant) else { continue };
+        match groups.iter_mut().find(|(other, _)| other.reason == capability.reason) {
+            Some((_, labels)) => labels.push(kind.label()),
+            None => groups.push((capability, vec![kind.label()])),
+        }
+    }
+    let check = |(Capability { possible, reason, remedy, .. }, labels): (&Capability, Vec<&str>)| {
+        let labels = labels.join(", ");
+        let (verdict, answer) = match (*possible, reason.is_empty()) {
+            (true, true) => (Verdict::Pass, format!("Available: {labels}")),
+            (true, false) => (Verdict::Warn, format!("Restricted: {labels}. {reason}")),
+            (false, _) => (Verdict::Warn, format!("Not available: {labels}. {reason}")),
+        };
+        Check::new("capability", "", verdict, answer, remedy)
+    };
+    groups.into_iter().map(check).collect()
 }
 
 /// What a kind does on a member's host.
@@ -141,14 +176,14 @@ fn certificates(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -
     let clients = record.scheme == Scheme::Https;
     let peers = record.members.iter().any(|member| !plain(&member.peer_url));
     let no_issuer = pki.current.is_none() && pki.supplied.is_empty();
-    let no_key = "The cluster uses TLS, and the console does not have its CA key";
     match kind {
-        K::AddMember | K::ReplaceMember | K::RenewCertificates if clients && no_issuer => refused(no_key, IMPORT),
-        // Peers with auto-tls need no CA, which only their configuration shows.
-        K::AddMember | K::ReplaceMember if peers && no_issuer => {
-            let reason = "The peers use TLS. Unless they use peer-auto-tls, a new member needs a certificate".into();
-            Some(Limit { possible: true, reason, remedy: IMPORT })
+        // Only the plan can see whether the new host already has a certificate.
+        K::AddMember | K::ReplaceMember if (clients || peers) && no_issuer => {
+            let reason =
+                "The console does not have the CA key, so the new member's host must already have a certificate";
+            Some(Limit { possible: true, reason: reason.into(), remedy: IMPORT })
         }
+        K::RenewCertificates if clients && no_issuer => refused("The console does not have the CA key", IMPORT),
         K::RenewCertificates | K::RotateCa if !clients => refused("The cluster does not use TLS", "Enable TLS first"),
         K::EnableTls if clients && !record.members.iter().any(|member| plain(&member.peer_url)) => {
             refused("The cluster already uses TLS", "")
@@ -189,7 +224,7 @@ mod tests {
         let layouts = [Layout::default(), of_0_1_0];
         assert_eq!(impossible(&cluster(Scheme::Http, &layouts)), [K::RenewCertificates, K::RotateCa]);
         let tls = cluster(Scheme::Https, &layouts);
-        assert_eq!(impossible(&tls), [K::AddMember, K::EnableTls, K::RenewCertificates, K::ReplaceMember]);
+        assert_eq!(impossible(&tls), [K::EnableTls, K::RenewCertificates]);
         assert_eq!(ask(&tls, K::AddMember).remedy, IMPORT);
     }
 

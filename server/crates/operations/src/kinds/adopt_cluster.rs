@@ -1,6 +1,7 @@
 //! Takes a cluster that somebody else installed under management. Invariant: nothing is changed, on hosts or in the cluster;
 //! what could be learned of each member, and what the console will leave alone there, is said before anybody agrees.
 
+mod connect;
 mod look;
 
 use crate::{
@@ -13,9 +14,11 @@ use crate::{
 };
 use look::{Found, Member};
 use quorate_domain::{
+    ClusterId, Timestamp,
     adopt::AdoptParams,
-    cluster::{ClusterMemberRecord, Layout, Reach, Scheme},
+    cluster::{ClusterMemberRecord, ClusterRecord, Reach, Scheme, capabilities, capability_checks},
     operation::OperationKind,
+    pki::ClusterPki,
     plan::{Check, Verdict},
     version::Version,
     wide::Wide,
@@ -46,8 +49,10 @@ fn compose(params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
     let version: Version = version
         .parse()
         .map_err(|_| PlanError::field("endpoint", format!("etcd version {version} is not recognized")))?;
+    let new = new_cluster(params, found, scheme, version);
+    let checks = [checks(params, found, version), possible(&new)].concat();
     let register = Part {
-        actions: vec![Effect::RegisterCluster(new_cluster(params, found, scheme, version)).into()],
+        actions: vec![Effect::RegisterCluster(new).into()],
         undo: vec![Effect::ForgetCluster { name: params.name.clone() }.into()],
     };
     let place = Place::Cluster { name: params.name.clone() };
@@ -61,7 +66,7 @@ fn compose(params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
         cluster_name: params.name.clone(),
         hosts: hosts.clone().map(|host| host.id.clone()).collect::<BTreeSet<_>>().into_iter().collect(),
         steps: vec![Step::of("register", REGISTER, vec![Lane::at(place, register)])],
-        checks: checks(params, found, version),
+        checks,
         warnings: warnings(found, scheme),
         notes: Vec::new(),
         point_of_no_return: None,
@@ -93,7 +98,7 @@ fn record(member: &Member) -> ClusterMemberRecord {
     ClusterMemberRecord {
         name: member.name(),
         host: member.host.as_ref().map(|host| host.id.clone()),
-        client_url: member.listed.client_urls.first().cloned().unwrap_or_default(),
+        client_url: member.client_url.clone(),
         peer_url: member.listed.peer_urls.first().cloned().unwrap_or_default(),
         data_dir: process.map(|p| p.data_dir.clone()).unwrap_or_default(),
         layout: process.map_or_else(|| member.unknown_layout(), |p| p.layout.clone()),
@@ -128,7 +133,7 @@ fn checks(params: &AdoptParams, found: &Found, version: Version) -> Vec<Check> {
         by.map_or_else(|| "not managed by this console yet".to_owned(), |name| format!("already managed as {name}"));
     check("managed", "", verdict, answer, "Open that cluster, or remove it from the console first");
     let (verdict, answer) = match version {
-        v if v >= Version::OLDEST_MANAGED => (Verdict::Pass, format!("etcd {v}: all operations supported")),
+        v if v >= Version::OLDEST_MANAGED => (Verdict::Pass, format!("etcd {v} is supported")),
         v => (Verdict::Warn, format!("etcd {v}: monitoring only; membership changes require 3.5 or later")),
     };
     check("version", "", verdict, answer, "Upgrade etcd before you change the membership");
@@ -171,9 +176,8 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
         }
     }
     let Some(host) = &member.host else {
-        let answer = format!("no registered host matches {}", member.client_urls());
-        let advice = "To manage this member, register its host and adopt the cluster again. Until then, the member is only \
-         monitored";
+        let answer = format!("no registered host runs the member at {}", member.client_urls());
+        let advice = "To manage this member, register its host. After adoption, select it under Actions → Connection";
         check("host", Verdict::Warn, answer, advice);
         return checks;
     };
@@ -183,20 +187,16 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
         return checks;
     }
     check("host", Verdict::Pass, host.name.clone(), "");
-    let layout = match &member.process {
-        Err(why) => {
-            let advice = "Cannot detect how etcd is started. Make sure that the host is reachable, then adopt the cluster \
-             again";
-            check("layout", Verdict::Warn, why.clone(), advice);
-            return checks;
+    let config = member.process().and_then(|process| process.config.as_ref());
+    match config {
+        Some(config) => check("layout", Verdict::Pass, format!("{} with {}", config.unit, config.main_file().path), ""),
+        None => {
+            let advice = "The capability checks list the operations that this affects";
+            check("layout", Verdict::Warn, record(member).layout.not_here, advice);
         }
-        Ok(None) => member.unknown_layout(),
-        Ok(Some(process)) => process.layout.clone(),
-    };
-    let (verdict, answer, advice) = words(&layout);
-    check("layout", verdict, answer, advice);
-    if let Some(process) = member.process().filter(|p| !p.dead.is_empty()) {
-        let answer = format!("etcd ignores {} because it uses a configuration file", process.dead.join(", "));
+    }
+    if let Some(ignored) = config.map(|config| config.ignored()).filter(|ignored| !ignored.is_empty()) {
+        let answer = format!("etcd ignores {} because it uses a configuration file", ignored.join(", "));
         check(
             "dead_settings",
             Verdict::Warn,
@@ -212,20 +212,12 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
     checks
 }
 
-fn words(layout: &Layout) -> (Verdict, String, &'static str) {
-    match (layout.steerable(), layout.editable()) {
-        (Ok(()), Ok(())) => (Verdict::Pass, format!("{} with {}", layout.unit, layout.conf), ""),
-        (Ok(()), Err(why)) => (
-            Verdict::Warn,
-            format!("the console can stop and start {}, but cannot edit the settings: {why}", layout.unit),
-            "Change this member's settings manually. All other operations are supported",
-        ),
-        (Err(why), _) => (
-            Verdict::Warn,
-            format!("the console cannot stop or start this member: {why}"),
-            "Each plan lists the steps that you must run manually on this host",
-        ),
-    }
+/// What will be possible once the cluster is registered.
+fn possible(new: &NewCluster) -> Vec<Check> {
+    let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
+    let (id, created_at) = (ClusterId::from_random([0; 10]), Timestamp(0));
+    let record = ClusterRecord { id, name, scheme, reach, version, token, quota, members, created_at, adopted, access };
+    capability_checks(&capabilities(&record, &ClusterPki::default()), scheme)
 }
 
 fn warnings(found: &Found, scheme: Scheme) -> Vec<String> {
@@ -236,9 +228,9 @@ fn warnings(found: &Found, scheme: Scheme) -> Vec<String> {
          and its data."
                 .into(),
         );
-    } else {
-        let why = "The console cannot add members to a TLS cluster yet, because it does not issue certificates.";
-        warnings.push(why.to_owned());
+    }
+    if found.fell_back {
+        warnings.push("The console cannot reach all members directly, so it will connect through SSH tunnels.".into());
     }
     let silent = found.members.iter().filter(|m| m.silent.is_some()).count();
     if silent > 0 {

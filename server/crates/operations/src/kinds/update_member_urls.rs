@@ -1,12 +1,14 @@
 //! A member gets another peer or client URL: etcd is told of the peer URL first, because a request that it refuses must not have
-//! cost a running member; then its etcd.conf is written and it restarts at once, and the others' files follow. In between
+//! cost a running member; then its configuration is written and it restarts at once, and the others' files follow. In between
 //! requests look for it at both of its places, and an undo takes back the request, the file and the restart, in this order.
 
+mod certificate;
 #[cfg(test)]
 pub(crate) mod tests;
 mod ways;
 
 use crate::{
+    config::{Change, MemberConfig},
     context::Planner,
     effect::{Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTED, MemberCall, MemberRef, Place},
     error::PlanError,
@@ -15,8 +17,7 @@ use crate::{
     steps::{Part, begun},
 };
 use quorate_domain::{
-    cluster::ClusterMemberRecord,
-    etcd_conf::{Setting, setting},
+    cluster::{ClusterMemberRecord, client_url},
     membership::{UpdateUrlsParams, listen_urls},
     operation::OperationKind,
     plan::{Check, Verdict},
@@ -49,6 +50,13 @@ fn complete(scene: &PlanningContext, params: &mut UpdateUrlsParams) -> Result<()
     if errors.is_empty() { Ok(()) } else { Err(PlanError::Invalid(errors)) }
 }
 
+/// The client URL that the console uses afterwards. For a member that advertises a wildcard address, it follows the peer URL.
+fn new_client_url(seat: &Seat, params: &UpdateUrlsParams) -> String {
+    let unchanged = seat.member().client_url == params.client_url;
+    let advertised = if unchanged { &seat.listed.client_urls[..] } else { std::slice::from_ref(&params.client_url) };
+    client_url(advertised, std::slice::from_ref(&params.peer_url), None).unwrap_or_else(|| params.client_url.clone())
+}
+
 fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Result<Plan, PlanError> {
     let Some(seat) = scene.seat("member", params.member)? else {
         return super::done(KIND, scene, "Change member URLs".into(), params);
@@ -67,9 +75,13 @@ fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Re
     match moving.steps(scene) {
         Ok(steps) => plan.steps = steps,
         Err(why) => {
-            let advice = "Changing the URLs requires editing the member's etcd.conf. Fix this problem first";
+            let advice = "Changing the URLs requires editing the member's configuration. Fix this problem first";
             plan.checks.push(Check::new("etcd_conf", &name, Verdict::Fail, why, advice));
         }
+    }
+    if let Some(place) = seat.place().filter(|_| !ways.certificates.actions.is_empty()) {
+        let title = format!("Replace the certificate of {name} with one for its new URLs");
+        plan.steps.insert(0, Step::of("certificate", title, vec![Lane::at(place, ways.certificates)]));
     }
     plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
     if moving.peer() {
@@ -112,7 +124,7 @@ impl<'p> Moving<'p> {
         let (mut after, mut both) = (before.clone(), before.clone());
         for member in after.members.iter_mut().filter(|m| m.name == who.name) {
             member.peer_url.clone_from(&params.peer_url);
-            member.client_url.clone_from(&params.client_url);
+            member.client_url = new_client_url(seat, params);
             both.members.push(member.clone());
         }
         let outage = membership::restart_is_an_outage(scene, 0) && membership::votes(seat);
@@ -146,7 +158,7 @@ impl<'p> Moving<'p> {
             if moves && urls.len() > 1 {
                 let answer = format!("the member has several {what} URLs: {}", urls.join(", "));
                 let advice = "The console supports one peer URL and one client URL. Remove the others first, with \
-                     etcdctl and in etcd.conf";
+                     etcdctl and in the member's configuration";
                 checks.push(Check::new("urls", &self.who.name, Verdict::Fail, answer, advice));
             }
         }
@@ -169,8 +181,8 @@ impl<'p> Moving<'p> {
     fn steps(&self, scene: &PlanningContext) -> Result<Vec<Step>, String> {
         self.seat.reached.clone()?;
         let place = self.seat.place().ok_or("host not registered")?;
-        let conf = self.seat.conf.as_deref().ok_or("etcd.conf not found")?;
-        let file = membership::write(self.seat, &self.settings(scene, conf)?, &self.params.token)?;
+        let config = self.seat.config.as_ref().map_err(String::clone)?;
+        let file = membership::write(self.seat, &self.settings(scene, config)?, &self.params.token)?;
         let mut steps = if self.peer() { self.told(scene) } else { Vec::new() };
         steps.extend(file.map(|(place, file)| self.written(scene, place, file)));
         steps.push(self.restarted(scene, place));
@@ -181,12 +193,12 @@ impl<'p> Moving<'p> {
         Ok(steps)
     }
 
-    fn settings(&self, scene: &PlanningContext, conf: &str) -> Result<Vec<(&'static str, Setting)>, String> {
+    fn settings(&self, scene: &PlanningContext, config: &MemberConfig) -> Result<Vec<Change<'static>>, String> {
         let listen = |key: &str, from: &str, to: &str| {
-            let present = setting(conf, key).ok_or_else(|| format!("{key} is not set in etcd.conf"))?;
-            listen_urls(present, from, to).map(Setting::Text)
+            let present = config.get(key).ok_or_else(|| format!("{key} is not set in {}", config.main_file().path))?;
+            listen_urls(present, from, to).map(Some)
         };
-        let text = |value: &str| Setting::Text(value.to_owned());
+        let text = |value: &str| Some(value.to_owned());
         let (who, to) = (&self.who, self.params);
         let mut settings = Vec::new();
         if self.peer() {
@@ -246,7 +258,7 @@ impl<'p> Moving<'p> {
             note.then(back(once(again))).then(file).then(back(listed.into_iter().collect()))
         };
         let lane = Lane { undo_unless: Some(never), ..Lane::at(place, part) };
-        Step::of("write_urls", format!("Write the new URLs to etcd.conf on {}", self.who.name), vec![lane])
+        Step::of("write_urls", format!("Write the new URLs to the configuration of {}", self.who.name), vec![lane])
     }
 
     fn restarted(&self, scene: &PlanningContext, place: Place) -> Step {
@@ -260,7 +272,7 @@ impl<'p> Moving<'p> {
         let mut records = scene.records_without(&[]);
         for record in records.iter_mut().filter(|record| record.name == self.who.name) {
             record.peer_url.clone_from(&self.params.peer_url);
-            record.client_url.clone_from(&self.params.client_url);
+            record.client_url = new_client_url(self.seat, self.params);
         }
         records
     }

@@ -3,6 +3,7 @@
 
 use super::PlanningContext;
 use quorate_domain::{
+    cluster::is_local_url,
     host::HostSummary,
     names::{is_loopback, split_url},
 };
@@ -12,14 +13,24 @@ pub(crate) fn only_local(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host))
 }
 
+/// The names and addresses in `urls` that identify a machine.
+pub(crate) fn addresses_of(urls: &[String]) -> Vec<String> {
+    let mut addresses: Vec<String> =
+        urls.iter().filter(|url| !is_local_url(url)).filter_map(|url| Some(split_url(url).ok()?.0)).collect();
+    addresses.dedup();
+    addresses
+}
+
+/// Whether `host` is registered under one of `addresses`, or last reported it as its own address or host name.
+pub(crate) fn has_address(host: &HostSummary, addresses: &[String]) -> bool {
+    let reported = host.facts.iter().flat_map(|facts| facts.addresses.iter().chain([&facts.hostname]));
+    reported.chain([&host.address]).any(|own| addresses.iter().any(|address| address.eq_ignore_ascii_case(own)))
+}
+
 /// The registered host that has the address of one of `urls`.
 pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&'h HostSummary> {
-    let addresses: Vec<String> =
-        urls.iter().filter(|u| !only_local(u)).filter_map(|u| Some(split_url(u).ok()?.0)).collect();
-    let own = |host: &HostSummary, address: &String| {
-        host.address == *address || host.facts.as_ref().is_some_and(|facts| facts.addresses.contains(address))
-    };
-    hosts.iter().find(|host| addresses.iter().any(|address| own(host, address)))
+    let addresses = addresses_of(urls);
+    hosts.iter().find(|host| has_address(host, &addresses))
 }
 
 /// Lets a host go that the console has down for a member which the cluster does not list any more: somebody removed it with etcdctl, or a

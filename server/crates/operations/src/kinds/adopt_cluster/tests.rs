@@ -1,6 +1,9 @@
 use super::*;
-use crate::{discover::Process, kinds::install_cluster::tests::host};
-use quorate_domain::{MemberId, SecretId, cluster::MemberStatus};
+use crate::{config::MemberConfig, discover::Process, kinds::install_cluster::tests::host};
+use quorate_domain::{
+    MemberId, SecretId,
+    cluster::{Layout, MemberStatus},
+};
 use quorate_etcd::{ListedMember, StatusReply};
 use std::collections::BTreeSet;
 
@@ -26,6 +29,7 @@ fn member(n: u8) -> Member {
         data_dir: "/srv/etcd".into(),
         token: "orders-7".into(),
         quota: 5 << 30,
+        config: Some(MemberConfig::of_yaml("name: m\n")),
         ..Process::default()
     };
     Member {
@@ -36,6 +40,7 @@ fn member(n: u8) -> Member {
             client_urls: vec![url(2379)],
             is_learner: false,
         },
+        client_url: url(2379),
         silent: None,
         host: Some(host(n)),
         taken: None,
@@ -52,6 +57,7 @@ fn found() -> Found {
         managed_as: None,
         no_rights: None,
         has_v2_keys: false,
+        fell_back: false,
     }
 }
 
@@ -111,16 +117,12 @@ fn what_could_not_be_learned_is_a_warning_and_stays_alone() {
 }
 
 #[test]
-fn tools_that_look_after_it_and_dead_settings_are_named() {
+fn other_tools_and_missing_permissions_are_reported() {
     let mut found = found();
     found.members[0].others = vec!["Ansible", "kubeadm (a static pod)"];
-    if let Ok(Some(process)) = &mut found.members[1].process {
-        process.dead = vec!["ETCD_NAME".into()];
-    }
     found.no_rights = Some("cannot read a key: etcd refused: permission denied".into());
     let plan = plan(&found);
     assert_eq!(verdict(&plan, "others", "m1"), Some(Verdict::Warn));
-    assert_eq!(verdict(&plan, "dead_settings", "m2"), Some(Verdict::Warn));
     assert_eq!(verdict(&plan, "rights", ""), Some(Verdict::Warn));
 }
 
@@ -151,4 +153,19 @@ fn the_secret_is_an_id_and_an_old_version_is_watched() {
     assert_eq!(verdict(&plan, "version", ""), Some(Verdict::Warn));
     let unknown = compose(&params(), &Found { status: status("four"), ..found() });
     assert!(matches!(unknown, Err(PlanError::Invalid(_))));
+}
+
+#[test]
+fn the_plan_names_the_operations_that_a_container_prevents() {
+    let mut found = found();
+    let layout = Layout::unmanaged("its etcd runs in a container");
+    found.members[2].process = Ok(Some(Process { layout, ..Process::default() }));
+    let plan = plan(&found);
+    let answer = |start: &str| &plan.checks.iter().find(|check| check.answer.starts_with(start)).expect(start).answer;
+    let refused = answer("Not available");
+    assert!(
+        refused.contains("Restore a snapshot") && refused.contains("m3: its etcd runs in a container"),
+        "{refused}"
+    );
+    assert!(plan.startable() && answer("Available").contains("Transfer leadership"));
 }

@@ -16,7 +16,7 @@ fn configured(mut scene: PlanningContext) -> PlanningContext {
             peer = url(2380),
             client = url(2379),
         );
-        seat.conf = seat.conf.take().map(|_| conf);
+        seat.config = seat.config.clone().map(|_| MemberConfig::of_yaml(&conf));
     }
     scene
 }
@@ -154,4 +154,14 @@ fn without_a_spare_voter_the_outage_is_declared_by_typing_the_name() {
     }
     let alone = plan_of(sample::scene(1, &[]), 1, 2390, 0).expect("a plan");
     assert_eq!(keys(&alone), ["update_peer_url", "write_urls", "restart_lab1", "record", "verify"]);
+}
+
+#[test]
+fn a_wildcard_client_url_is_never_recorded() {
+    let mut scene = sample::scene(3, &[]);
+    scene.seats[1].listed.client_urls = vec!["http://0.0.0.0:2379".into()];
+    let plan = plan_of(scene, 2, 2390, 0).expect("a plan");
+    let record = plan.steps.iter().find(|step| step.key == "record").expect("a step");
+    let recorded = json(&record.lanes[0].actions);
+    assert!(recorded.contains("http://10.77.0.12:2379") && !recorded.contains("0.0.0.0"), "{recorded}");
 }

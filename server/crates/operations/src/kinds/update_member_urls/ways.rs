@@ -7,6 +7,7 @@ use crate::{
     kinds::remove_member,
     membership::{PlanningContext, Seat},
     provision::client_way,
+    steps::Part,
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -16,7 +17,7 @@ use quorate_domain::{
     plan::{Check, Verdict},
     preflight,
 };
-use quorate_remote::{facts, ports};
+use quorate_remote::{facts, firewall, ports};
 use std::net::IpAddr;
 
 /// What was seen.
@@ -26,6 +27,8 @@ pub(super) struct Ways {
     pub checks: Vec<Check>,
     /// Who is connected to the client URL that goes, in a sentence.
     pub clients: Vec<String>,
+    /// Replaces certificates that lack a new address.
+    pub certificates: Part,
 }
 
 impl Ways {
@@ -56,7 +59,9 @@ impl Ways {
         {
             let others: Vec<&Seat> = scene.seats.iter().filter(|other| other.listed.id != params.member).collect();
             let found = join_all(others.iter().map(|other| peer_way(other, &who.name, &to))).await;
-            ways.checks.extend(found.into_iter().flatten());
+            for check in found.into_iter().flatten() {
+                ways.checks.push(firewall::advise(check, Some(connection.as_ref()), &to.0, to.1).await);
+            }
         }
         if who.client_url != params.client_url
             && let Ok((address, port)) = split_url(&params.client_url)
@@ -64,6 +69,10 @@ impl Ways {
             let reach = scene.record.reach;
             ways.checks.push(client_way(planner, reach, host, connection, (address.as_str(), port)).await);
             ways.clients = remove_member::clients_of(scene, &[seat]).await;
+        }
+        match super::certificate::reissue(planner, seat, params).await {
+            Ok(certificates) => ways.certificates = certificates,
+            Err(check) => ways.checks.push(check),
         }
         ways
     }

@@ -1,0 +1,89 @@
+//! The operations that the cluster on the current page allows, as the server's capability function reports them.
+
+use crate::{
+    data::{Boxed, memo},
+    live::{ClusterSignal, Live},
+    rpc,
+};
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{
+    ClusterId,
+    cluster::{Capability, capability_checks},
+    live::LiveMessage,
+    operation::OperationKind,
+    plan::{Check, Verdict},
+};
+
+/// The capabilities of the page's cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct Capabilities {
+    cluster: StoredValue<ClusterId>,
+    list: RwSignal<Vec<Capability>>,
+}
+
+impl Capabilities {
+    /// Makes `list` available to the page, and reloads it when an operation on the cluster ends.
+    pub(super) fn provide(id: &ClusterId, list: Vec<Capability>) {
+        let new = Self { cluster: StoredValue::new(id.clone()), list: RwSignal::new(list) };
+        provide_context(new);
+        let id = id.clone();
+        Live::get().subscribe(
+            || {},
+            move |message| match message {
+                LiveMessage::Operation { summary, .. }
+                    if summary.cluster.as_ref() == Some(&id) && !summary.state.unfinished() =>
+                {
+                    new.reload();
+                }
+                _ => {}
+            },
+        );
+    }
+
+    /// Those of the current page.
+    pub(crate) fn get() -> Self {
+        expect_context()
+    }
+
+    /// Loads them again, after a change that affects them.
+    pub(crate) fn reload(self) {
+        let Some(id) = self.cluster.try_get_value() else { return };
+        spawn_local(async move {
+            if let Ok(page) = rpc::clusters::cluster(id).await {
+                let _ = self.list.try_set(page.capabilities);
+            }
+        });
+    }
+
+    /// Why `kind` cannot run, and what would enable it.
+    pub(crate) fn refusal(self, kind: OperationKind) -> Option<String> {
+        self.list.with(|list| {
+            let Capability { reason, remedy, .. } = list.iter().find(|c| c.kind == kind.name() && !c.possible)?;
+            Some(if remedy.is_empty() { format!("{reason}.") } else { format!("{reason}. {remedy}.") })
+        })
+    }
+}
+
+/// The operations that are restricted or not available on the cluster; nothing if there are none.
+pub(super) fn panel(view: ClusterSignal) -> AnyView {
+    let list = Capabilities::get().list;
+    let restrictions = memo(move || {
+        let mut checks = list.with(|list| capability_checks(list, view.with(|v| v.scheme)));
+        checks.retain(|check| check.verdict != Verdict::Pass);
+        checks
+    });
+    let line = |check: Check| view! { <li><p>{check.answer}"."</p><p class="muted">{check.advice}"."</p></li> }.boxed();
+    let panel = move || {
+        let restrictions = restrictions.get();
+        (!restrictions.is_empty()).then(|| {
+            view! {
+                <section class="panel" aria-label="Restrictions">
+                    <h2>"Restrictions"</h2>
+                    <ul class="restrictions">{restrictions.into_iter().map(line).collect_view()}</ul>
+                </section>
+            }
+            .boxed()
+        })
+    };
+    view! { {move || panel()} }.into_any()
+}

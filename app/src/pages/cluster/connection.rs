@@ -1,0 +1,124 @@
+//! The dialog that changes how the console connects to a cluster: the members' hosts, the mode and the credentials.
+
+use super::capabilities::Capabilities;
+use crate::{
+    components::{
+        button::Button,
+        dialog::Dialog,
+        field::{Field, Select, TextArea},
+        form::{form, yes_or_cancel},
+        problem::ProblemBox,
+        task::Task,
+        toast::Toasts,
+    },
+    data::Boxed,
+    live::ClusterSignal,
+    rpc,
+    session::SecretInput,
+};
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{
+    ClusterId,
+    cluster::{MemberView, Reach},
+    host::HostSummary,
+};
+
+/// The dialog.
+pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
+    let capabilities = Capabilities::get();
+    let content = move || {
+        let (id, reach, members) = view.with_untracked(|v| (v.id.clone(), v.reach, v.members.clone()));
+        let id = StoredValue::new(id);
+        view! { {member_hosts(id, members, capabilities)}{settings(id, reach, open)} }.boxed()
+    };
+    view! { <Dialog open=open title="Connection">{content()}</Dialog> }.boxed()
+}
+
+fn member_hosts(id: StoredValue<ClusterId>, members: Vec<MemberView>, capabilities: Capabilities) -> AnyView {
+    let hosts = RwSignal::new(None::<Vec<HostSummary>>);
+    spawn_local(async move {
+        let _ = hosts.try_set(Some(rpc::hosts::hosts().await.unwrap_or_default()));
+    });
+    let rows = move || {
+        let hosts = hosts.get()?;
+        Some(members.iter().map(|member| member_host(id, member, &hosts, capabilities)).collect_view())
+    };
+    view! {
+        <section class="form member-hosts" aria-label="Member hosts">
+            <p class="muted">"Setting a host also detects how etcd is started there."</p>
+            {rows}
+        </section>
+    }
+    .boxed()
+}
+
+fn member_host(
+    id: StoredValue<ClusterId>,
+    member: &MemberView,
+    hosts: &[HostSummary],
+    capabilities: Capabilities,
+) -> AnyView {
+    let (task, toasts, member_id) = (Task::new(), Toasts::get(), member.id);
+    let value = RwSignal::new(member.host.as_ref().map(ToString::to_string).unwrap_or_default());
+    let offered = hosts.iter().filter(|host| host.cluster.is_none() || member.host.as_ref() == Some(&host.id));
+    let mut options = vec![(String::new(), "None".to_owned())];
+    options.extend(offered.map(|host| (host.id.to_string(), host.name.clone())));
+    let save = Callback::new(move |()| {
+        task.run(move || async move {
+            let host = value.get_untracked().parse().ok();
+            rpc::clusters::set_member_host(id.get_value(), member_id.to_string(), host).await?;
+            capabilities.reload();
+            toasts.say("Host saved");
+            Ok(())
+        });
+    });
+    let label = format!("Host of {}", member.name);
+    let group = member.name.clone();
+    view! {
+        <div class="member-host" role="group" aria-label=group>
+            <Select label=label name=format!("host-{member_id}") value=value options=options error=task.field("host")/>
+            <Button label="Set host" busy=task.busy on_press=save/>
+            <ProblemBox problem=task.general()/>
+        </div>
+    }
+    .boxed()
+}
+
+fn settings(id: StoredValue<ClusterId>, reach: Reach, open: RwSignal<bool>) -> AnyView {
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let mode = RwSignal::new(if reach == Reach::Ssh { "ssh" } else { "direct" }.to_owned());
+    let [ca, certificate, key, user, password] = [(); 5].map(|()| RwSignal::new(String::new()));
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let credentials = rpc::clusters::NewCredentials {
+                ca: ca.get_untracked(),
+                certificate: certificate.get_untracked(),
+                key: SecretInput::new(key.get_untracked()),
+                user: user.get_untracked(),
+                password: SecretInput::new(password.get_untracked()),
+            };
+            let reach = if mode.get_untracked() == "ssh" { Reach::Ssh } else { Reach::Direct };
+            rpc::clusters::set_connection(id.get_value(), reach, credentials).await?;
+            let _ = open.try_set(false);
+            toasts.say("Connection verified and saved");
+            Ok(())
+        });
+    });
+    let modes = [("direct", "Directly to the client port"), ("ssh", "Through each host's SSH connection")];
+    let modes = modes.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
+    let fields = view! {
+        <Select label="Connection mode" name="reach" value=mode options=modes/>
+        <details>
+            <summary>"Replace certificates or login"</summary>
+            <div class="form">
+                <p class="muted">"Empty fields keep the stored values."</p>
+                <TextArea label="CA certificate" name="connection_ca" value=ca error=task.field("ca") rows=2/>
+                <TextArea label="Client certificate" name="connection_certificate" value=certificate error=task.field("certificate") rows=2/>
+                <TextArea label="Private key" name="connection_key" value=key error=task.field("key") rows=2/>
+                <Field label="etcd user" name="connection_user" value=user error=task.field("user")/>
+                <Field label="etcd password" name="connection_password" kind="password" autocomplete="off" value=password error=task.field("password")/>
+            </div>
+        </details>
+    };
+    form(task, submit, fields.into_any(), yes_or_cancel("Verify and save", task, open))
+}

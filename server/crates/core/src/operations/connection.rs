@@ -1,0 +1,219 @@
+//! Changes how the console connects to a cluster: the mode, the credentials and the members' hosts. Each change is tried before
+//! it is saved.
+
+use crate::{
+    audit::AuditDraft,
+    error::CoreError,
+    live::{Endpoints, MemberAddress},
+    operations::Operations,
+    permit::{Permit, act},
+};
+use futures::future::join_all;
+use quorate_domain::{
+    ClusterId, HostId, Problem, ProblemKind, Scope, SecretId,
+    cluster::{
+        Capability, ClusterMemberRecord, ClusterRecord, ClusterView, Layout, MemberRole, MemberView, Reach,
+        Reachability, capabilities, client_url,
+    },
+};
+use quorate_etcd::{Access, EtcdError, Material, MemberClient};
+use quorate_store::CLUSTER_ACCESS;
+use secrecy::ExposeSecret;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const DEADLINE: Duration = Duration::from_secs(5);
+
+impl Operations {
+    /// Which kinds of operations can run on the permit's cluster.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn capabilities(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<Capability>, CoreError> {
+        let id = permit.cluster()?;
+        let mut record = self.clusters.record_of(id).await?;
+        let view = self.clusters.view_of(id)?;
+        let running = view.members.iter().filter_map(|member| member.status.as_ref()?.version.parse().ok());
+        record.version = running.max().unwrap_or(record.version);
+        Ok(capabilities(&record, &self.pki.stored(id).await?))
+    }
+
+    /// Changes the connection mode and the credentials of the permit's cluster. The CA, the client certificate with its key, and
+    /// the login each keep their stored value if `given` omits them.
+    ///
+    /// # Errors
+    /// `Invalid` if the credentials are malformed or the cluster cannot be reached this way; `NotFound`; `Reauthenticate`.
+    pub async fn set_connection(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        reach: Option<Reach>,
+        given: Material,
+    ) -> Result<(), CoreError> {
+        let id = permit.cluster()?;
+        let record = self.clusters.record_of(id).await?;
+        self.auth.check_dangerous(permit.actor(), &record.name).await?;
+        let reach = reach.unwrap_or(record.reach);
+        let stored = match &record.access {
+            Some(secret) => self.store.secret(secret, CLUSTER_ACCESS).await?,
+            None => None,
+        };
+        let stored = stored.and_then(|text| Material::read(&text).ok()).unwrap_or_default();
+        let (material, replaced) = merge(stored, given);
+        let access = material.access().map_err(|bad| Problem::field(bad.field, bad.message))?;
+        self.verify(&ClusterRecord { reach, access: None, ..record.clone() }, &access).await?;
+
+        let (mut tx, now) = (self.store.begin().await?, self.clock.now());
+        let mut secret = None;
+        if !replaced.is_empty() {
+            // The ID stays the same, so that a paused operation continues with the new credentials.
+            let id = secret.insert(record.access.clone().unwrap_or_else(|| SecretId::from_random(self.random())));
+            tx.put_secret(id, CLUSTER_ACCESS, &material.to_text(), now).await?;
+        }
+        tx.set_cluster_connection(id, reach, secret.as_ref()).await?;
+        let mode = if reach == Reach::Ssh { "SSH tunnel" } else { "direct" };
+        let detail = [&[mode], replaced.as_slice()].concat().join(", ");
+        AuditDraft::by(permit.actor(), "cluster.connection", &record.name).detail(&detail).write(&mut tx, now).await?;
+        tx.commit().await?;
+        self.reconnect(id).await
+    }
+
+    /// Refuses a connection that reaches no voter, loses one that responds now, or has a login that etcd rejects. Quorum is not
+    /// required, because the connection may need repair during an outage.
+    async fn verify(&self, record: &ClusterRecord, access: &Access) -> Result<(), CoreError> {
+        let view = self.clusters.view_of(&record.id)?;
+        let voters: Vec<&MemberView> = view.members.iter().filter(|member| member.role == MemberRole::Voter).collect();
+        let probes = join_all(voters.iter().map(|member| self.try_member(record, access, &view, member))).await;
+        let none = probes.iter().all(Result::is_err);
+        let mut problems = Vec::new();
+        for (member, probe) in voters.iter().zip(probes) {
+            if let Err(why) = probe
+                && (none || member.reachability == Reachability::Answering)
+            {
+                problems.push(format!("{}: {why}", member.name));
+            }
+        }
+        if problems.is_empty() {
+            return Ok(());
+        }
+        let title = "The console cannot connect with these settings, so nothing was changed";
+        Err(Problem::new(ProblemKind::Invalid, title).with_detail(problems.join("; ")).into())
+    }
+
+    async fn try_member(
+        &self,
+        record: &ClusterRecord,
+        access: &Access,
+        view: &ClusterView,
+        member: &MemberView,
+    ) -> Result<(), String> {
+        let (name, host, client_urls) = (member.name.clone(), member.host.clone(), member.client_urls.clone());
+        let address = MemberAddress { name, host, client_urls };
+        let endpoint = timeout(DEADLINE, self.clusters.endpoint(record, &address)).await;
+        let endpoint = endpoint.map_err(|_| "the connection to the host timed out".to_owned())??;
+        let client = MemberClient::connect(&endpoint.with_access(access.clone())).map_err(|e| e.to_string())?;
+        let status = client.status(DEADLINE).await.map_err(|error| error.to_string())?;
+        let known = view.cluster_id_hex.as_deref().and_then(|hex| u64::from_str_radix(hex, 16).ok());
+        if known.is_some_and(|known| known != status.cluster_id) {
+            return Err(format!("another cluster ({:x}) responds at its URL", status.cluster_id));
+        }
+        // A user with limited permissions is accepted, as it is at adoption.
+        let rejected = |error: &EtcdError| error.is_about_login() && !error.is_denied();
+        let read = client.canary_get(b"quorate/canary/connection", DEADLINE).await;
+        read.err().filter(rejected).map_or(Ok(()), |error| Err(error.to_string()))
+    }
+
+    /// Sets the host of a member, given by name or ID, and discovers how etcd is started there. `None` unlinks the host.
+    ///
+    /// # Errors
+    /// `Invalid` if the host does not have this member; `Conflict` during an operation; `Forbidden` for a new host without the
+    /// console's admin role; `NotFound`; `Reauthenticate`.
+    pub async fn set_member_host(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        member: &str,
+        host: Option<HostId>,
+    ) -> Result<ClusterMemberRecord, CoreError> {
+        let id = permit.cluster()?;
+        let (record, view) = (self.clusters.record_of(id).await?, self.clusters.view_of(id)?);
+        let listed = view.members.iter().find(|listed| listed.name == member || listed.id.to_string() == member);
+        let listed = listed.ok_or_else(|| CoreError::not_found("member", member))?;
+        if host.is_some() && !record.members.iter().any(|member| member.host == host) {
+            self.auth.permit::<act::RunDangerous>(permit.actor(), Scope::Global).await?;
+        }
+        self.auth.check_dangerous(permit.actor(), &record.name).await?;
+        let is_same = |member: &ClusterMemberRecord| {
+            listed.peer_urls.contains(&member.peer_url) || (member.name == listed.name && !listed.name.is_empty())
+        };
+        let recorded = record.members.iter().find(|member| is_same(member)).map(|member| member.client_url.as_str());
+        let url = client_url(&listed.client_urls, &listed.peer_urls, recorded).or(recorded.map(str::to_owned));
+        let mut new = ClusterMemberRecord {
+            name: listed.name.clone(),
+            host: host.clone(),
+            client_url: url.ok_or_else(|| CoreError::conflict("The member has not started yet"))?,
+            peer_url: listed.peer_urls.first().cloned().unwrap_or_default(),
+            data_dir: String::new(),
+            layout: Layout::unmanaged("its host is not registered in the console"),
+        };
+        let mut detail = format!("{}: no host", new.name);
+        if let Some(host) = &host {
+            let host = self.store.host(host).await?.ok_or_else(|| Problem::field("host", "Host not found"))?;
+            if host.cluster.is_some() && listed.host.as_ref() != Some(&host.id) {
+                return Err(Problem::field("host", format!("{} already hosts another member", host.name)).into());
+            }
+            let urls = [&listed.peer_urls[..], &listed.client_urls[..]].concat();
+            let found = self.engine()?.planner().discover_member(&host, &urls).await;
+            (new.layout, new.data_dir) = found.map_err(|why| Problem::field("host", why))?;
+            detail = format!("{}: {}", new.name, host.name);
+        }
+
+        let mut tx = self.store.begin().await?;
+        // An operation's steps contain the member records, and would overwrite this one.
+        if let Some(by) = tx.claim_of_cluster(Some(id), &record.name).await? {
+            return Err(CoreError::conflict(format!(
+                "Operation {by} is in progress on {}; finish it first",
+                record.name
+            )));
+        }
+        let mut members = tx.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?.members;
+        match members.iter_mut().find(|member| is_same(member)) {
+            Some(member) => member.clone_from(&new),
+            None => members.push(new.clone()),
+        }
+        tx.set_cluster_members(id, &members).await?;
+        let row = AuditDraft::by(permit.actor(), "cluster.member_host", &record.name).detail(&detail);
+        row.write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        self.reconnect(id).await?;
+        Ok(new)
+    }
+
+    /// Replaces the connections to a cluster, and waits for a status that was read through the new ones.
+    async fn reconnect(&self, id: &ClusterId) -> Result<(), CoreError> {
+        let (live, record) = (self.live()?, self.clusters.record_of(id).await?);
+        self.clusters.look_at_units_soon(&record);
+        live.set_record(record);
+        live.reconnect(id);
+        live.synchronize(id).await;
+        self.keys.forget(id);
+        Ok(())
+    }
+}
+
+/// The stored credentials with the parts that `given` has, and the names of those parts.
+fn merge(mut stored: Material, given: Material) -> (Material, Vec<&'static str>) {
+    let filled = |texts: &[&str]| texts.iter().any(|text| !text.trim().is_empty());
+    let mut replaced = Vec::new();
+    if filled(&[&given.ca]) {
+        stored.ca = given.ca;
+        replaced.push("new CA certificate");
+    }
+    if filled(&[&given.certificate, given.key.expose_secret()]) {
+        (stored.certificate, stored.key) = (given.certificate, given.key);
+        replaced.push("new client certificate");
+    }
+    if filled(&[&given.user, given.password.expose_secret()]) {
+        (stored.user, stored.password) = (given.user, given.password);
+        replaced.push("new login");
+    }
+    (stored, replaced)
+}

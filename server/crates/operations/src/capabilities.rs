@@ -1,0 +1,41 @@
+//! Applies `domain::cluster::capability` to plans and recovery options.
+
+use crate::{context::Planner, error::PlanError, plan::Plan};
+use quorate_domain::{
+    ClusterId,
+    cluster::{Capability, capability},
+    operation::OperationKind,
+    plan::{Check, Verdict},
+    snapshots::Survivors,
+    version::Version,
+};
+
+impl Planner {
+    /// Why `kind` cannot run on a cluster, if it cannot.
+    async fn refusal(&self, id: &ClusterId, kind: OperationKind) -> Result<Option<Capability>, PlanError> {
+        let Some(mut record) = self.inventory.cluster(id).await? else { return Ok(None) };
+        // The recorded version can predate an upgrade. Planners check the running one.
+        record.version = record.version.max(Version::OLDEST_MANAGED);
+        let pki = self.inventory.pki(id).await.map_err(|why| PlanError::field("cluster", why))?;
+        Ok(Some(capability(&record, &pki, kind)).filter(|capability| !capability.possible))
+    }
+
+    /// Adds a failed check to a plan whose kind cannot run on its cluster.
+    pub(crate) async fn check_capability(&self, kind: OperationKind, plan: &mut Plan) -> Result<(), PlanError> {
+        let Some(id) = &plan.cluster else { return Ok(()) };
+        if let Some(Capability { reason, remedy, .. }) = self.refusal(id, kind).await? {
+            plan.checks.insert(0, Check::new("capability", "", Verdict::Fail, reason, remedy));
+        }
+        Ok(())
+    }
+
+    /// Refuses every recovery option of a cluster that cannot be recovered.
+    pub(crate) async fn check_recovery(&self, mut survivors: Survivors) -> Result<Survivors, PlanError> {
+        if let Some(refusal) = self.refusal(&survivors.cluster, OperationKind::RescueCluster).await? {
+            for way in &mut survivors.ways {
+                way.refused = format!("{}. {}", refusal.reason, refusal.remedy);
+            }
+        }
+        Ok(survivors)
+    }
+}

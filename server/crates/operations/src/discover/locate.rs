@@ -1,0 +1,186 @@
+//! Matches members to registered hosts. The URLs that a running etcd advertises count first; then the host's own names and
+//! addresses, and what the member's names resolve to.
+
+use super::{Process, ask, installed, processes};
+use crate::{
+    context::Planner,
+    membership::{addresses_of, has_address, host_of},
+    route,
+};
+use futures::{StreamExt, stream};
+use quorate_domain::{
+    HostId,
+    cluster::{Layout, is_local_url},
+    host::{HostSummary, Trust},
+    names::{is_loopback, split_url},
+};
+use quorate_remote::Command;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
+
+/// How many unused hosts are searched for a member that no address leads to, and how long each may take.
+const SEARCHED: usize = 128;
+const SEARCH_DEADLINE: Duration = Duration::from_secs(8);
+const EXPECTED_DEADLINE: Duration = Duration::from_secs(60);
+const AT_ONCE: usize = 32;
+
+/// Where a member is.
+pub(crate) struct Location {
+    pub host: HostSummary,
+    /// Its etcd there; none if the host has no such etcd.
+    pub process: Result<Option<Process>, String>,
+}
+
+/// Inspects each host at most once.
+pub(crate) struct Locator<'p> {
+    planner: &'p Planner,
+    hosts: &'p [HostSummary],
+    /// The host that the user named. Loopback URLs can identify a member only there.
+    chosen: Option<HostId>,
+    running: BTreeMap<HostId, Result<Vec<Process>, String>>,
+}
+
+impl<'p> Locator<'p> {
+    pub fn new(planner: &'p Planner, hosts: &'p [HostSummary], chosen: Option<HostId>) -> Self {
+        Self { planner, hosts, chosen, running: BTreeMap::new() }
+    }
+
+    /// The etcd servers that run on `host`.
+    pub async fn running_on(&mut self, host: &HostSummary) -> Result<Vec<Process>, String> {
+        self.inspect(vec![host.clone()], EXPECTED_DEADLINE).await;
+        self.running.get(&host.id).cloned().unwrap_or_else(|| Ok(Vec::new()))
+    }
+
+    /// The location of each member, which is given by its peer and client URLs.
+    pub async fn locate(&mut self, members: &[Vec<String>]) -> Vec<Option<Location>> {
+        let addresses = addresses_of(&members.concat());
+        let mut expected = self.hosts.to_vec();
+        expected.retain(|host| self.chosen.as_ref() == Some(&host.id) || has_address(host, &addresses));
+        self.inspect(expected, EXPECTED_DEADLINE).await;
+        if members.iter().any(|urls| self.advertising(urls).is_none() && !addresses_of(urls).is_empty()) {
+            let mut unused = self.hosts.to_vec();
+            unused.retain(|host| host.cluster.is_none() && matches!(host.trust, Trust::Trusted { .. }));
+            unused.truncate(SEARCHED);
+            self.inspect(unused, SEARCH_DEADLINE).await;
+        }
+        let peer = members.iter().find_map(|urls| self.advertising(urls));
+        let mut locations = Vec::new();
+        for urls in members {
+            let mut host = self.advertising(urls).or_else(|| host_of(self.hosts, urls));
+            if host.is_none() {
+                let resolved = resolve(self.planner, peer, urls).await;
+                host = self.hosts.iter().find(|host| has_address(host, &resolved));
+            }
+            locations.push(match host {
+                Some(host) => Some(Location { host: host.clone(), process: self.on_host(host, urls, true).await }),
+                None => None,
+            });
+        }
+        locations
+    }
+
+    async fn inspect(&mut self, mut hosts: Vec<HostSummary>, deadline: Duration) {
+        hosts.retain(|host| !self.running.contains_key(&host.id));
+        let mut inspections = Vec::new();
+        for host in hosts {
+            inspections.push(inspect(self.planner, host, deadline));
+        }
+        let found: Vec<_> = stream::iter(inspections).buffer_unordered(AT_ONCE).collect().await;
+        self.running.extend(found);
+    }
+
+    /// The host whose running etcd advertises one of `urls`. If there are several, the addresses must decide.
+    fn advertising(&self, urls: &[String]) -> Option<&'p HostSummary> {
+        let runs = |host: &&HostSummary| {
+            let mut processes = self.running.get(&host.id).into_iter().flatten().flatten();
+            processes.any(|process| advertises(process, urls, self.chosen.as_ref() == Some(&host.id)))
+        };
+        match self.hosts.iter().filter(runs).collect::<Vec<_>>().as_slice() {
+            [one] => Some(*one),
+            several => several.iter().copied().find(|host| has_address(host, &addresses_of(urls))),
+        }
+    }
+
+    /// The member's etcd on `host`, running or stopped. If the member's address leads to the host, the port identifies it too.
+    async fn on_host(
+        &mut self,
+        host: &HostSummary,
+        urls: &[String],
+        addressed: bool,
+    ) -> Result<Option<Process>, String> {
+        let ports: Vec<u16> = urls.iter().filter_map(|url| Some(split_url(url).ok()?.1)).collect();
+        let running = self.running_on(host).await?;
+        let by_port = || running.iter().find(|p| addressed && ports.iter().any(|port| p.ports.contains(port)));
+        if let Some(process) = running.iter().find(|p| advertises(p, urls, true)).or_else(by_port) {
+            return Ok(Some(process.clone()));
+        }
+        let connection = self.planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
+        Ok(installed(&connection).await?.into_iter().find(|process| advertises(process, urls, true)))
+    }
+}
+
+async fn inspect(planner: &Planner, host: HostSummary, deadline: Duration) -> (HostId, Result<Vec<Process>, String>) {
+    let found = timeout(deadline, async {
+        let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
+        processes(&connection).await
+    });
+    let found = found.await.unwrap_or_else(|_| Err(format!("{} did not respond in time", host.name)));
+    (host.id, found)
+}
+
+/// Whether `process` advertises one of a member's URLs. Any member can advertise a loopback or wildcard URL, so these count only if
+/// `local` is set and the member has no others.
+fn advertises(process: &Process, urls: &[String], local: bool) -> bool {
+    let local = local && urls.iter().all(|url| is_local_url(url));
+    let mut own = process.peer_urls.iter().chain(&process.client_urls);
+    own.any(|url| urls.contains(url) && (local || !is_local_url(url)))
+}
+
+/// The addresses of the names in `urls`, on the host `peer` and on the console.
+async fn resolve(planner: &Planner, peer: Option<&HostSummary>, urls: &[String]) -> Vec<String> {
+    let mut found = Vec::new();
+    for name in addresses_of(urls) {
+        found.extend(route::lookup(&name).await);
+        if let Some(peer) = peer
+            && let Ok(connection) = planner.connect(&peer.id, &peer.name).await
+        {
+            let text = ask(&connection, Command::new(["getent", "ahosts", "--", &name])).await.unwrap_or_default();
+            found.extend(text.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned));
+        }
+    }
+    found.retain(|address| !is_loopback(address));
+    found
+}
+
+impl Planner {
+    /// The layout and the data directory of the member with these peer and client URLs on `host`.
+    ///
+    /// # Errors
+    /// The host cannot be inspected, or has no such member.
+    pub async fn discover_member(&self, host: &HostSummary, urls: &[String]) -> Result<(Layout, String), String> {
+        let addressed = has_address(host, &addresses_of(urls));
+        let found = Locator::new(self, &[], None).on_host(host, urls, addressed).await?;
+        let process = found.ok_or_else(|| {
+            format!("No etcd process or unit on {} advertises {}. Choose another host", host.name, urls.join(" or "))
+        })?;
+        Ok((process.layout, process.data_dir))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_url_does_not_identify_a_member() {
+        let urls = |peer: &str| vec![format!("http://{peer}:2380"), "http://0.0.0.0:2379".to_owned()];
+        let process = |peer: &str| {
+            let own = urls(peer);
+            Process { peer_urls: own[..1].to_vec(), client_urls: own[1..].to_vec(), ..Process::default() }
+        };
+        assert!(advertises(&process("db1"), &urls("db1"), false));
+        assert!(!advertises(&process("db1"), &urls("db2"), true));
+        let alone = |chosen| advertises(&process("localhost"), &urls("localhost"), chosen);
+        assert_eq!((alone(true), alone(false)), (true, false));
+    }
+}

@@ -1,0 +1,138 @@
+//! The first connection to a cluster that is being adopted, and the choice between direct access and SSH tunnels.
+
+use super::look::{DEADLINE, silence};
+use crate::{
+    context::Planner,
+    discover::Locator,
+    effect::{ClusterTarget, MemberTarget},
+    error::PlanError,
+};
+use futures::future::join_all;
+use quorate_domain::{
+    HostId,
+    adopt::{AdoptParams, client_urls},
+    cluster::{Reach, Scheme, client_url, is_local_url},
+    host::HostSummary,
+    names::split_url,
+};
+use quorate_etcd::{MemberClient, StatusReply};
+use std::time::Duration;
+use tokio::{net::TcpStream, time::timeout};
+
+const CONNECT: Duration = Duration::from_secs(2);
+
+/// The cluster without its members.
+pub(super) fn target(params: &AdoptParams) -> ClusterTarget {
+    ClusterTarget { name: params.name.clone(), reach: params.reach, access: params.access.clone(), members: Vec::new() }
+}
+
+/// Connects to the first endpoint that responds, and makes it the only one in `params`.
+pub(super) async fn first_member(
+    planner: &Planner,
+    hosts: &[HostSummary],
+    locator: &mut Locator<'_>,
+    params: &mut AdoptParams,
+) -> Result<(MemberClient, StatusReply), PlanError> {
+    if let Some(id) = &params.host
+        && params.endpoint.is_empty()
+    {
+        let host = hosts.iter().find(|h| h.id == *id).ok_or_else(|| PlanError::field("host", "Host not found"))?;
+        params.endpoint = endpoint_on(locator, host).await.map_err(|why| PlanError::field("host", why))?;
+    }
+    let (client, status) = connect(planner, locator, params).await.map_err(|why| PlanError::field("endpoint", why))?;
+    params.endpoint.clone_from(&client.endpoint().url);
+    Ok((client, status))
+}
+
+/// The client URL of the etcd on a host.
+async fn endpoint_on(locator: &mut Locator<'_>, host: &HostSummary) -> Result<String, String> {
+    let running = locator.running_on(host).await?;
+    let urls: Vec<String> = running.iter().filter_map(|p| client_url(&p.client_urls, &p.peer_urls, None)).collect();
+    match urls.as_slice() {
+        [] => Err(format!("No etcd process is listening on {}. Choose another host or enter an endpoint", host.name)),
+        [url] => Ok(url.clone()),
+        _ => {
+            Err(format!("{} runs several etcd processes. Enter one of these endpoints: {}", host.name, urls.join(", ")))
+        }
+    }
+}
+
+async fn connect(
+    planner: &Planner,
+    locator: &mut Locator<'_>,
+    params: &AdoptParams,
+) -> Result<(MemberClient, StatusReply), String> {
+    let tls = match &params.access {
+        Some(id) => planner.inventory.access(id).await?.has_tls(),
+        None => false,
+    };
+    let urls = client_urls(&params.endpoint, if tls { Scheme::Https } else { Scheme::Http })?;
+    let seed = |url: &String, host: Option<HostId>| MemberTarget {
+        name: url.clone(),
+        host,
+        client_url: url.clone(),
+        peer_url: String::new(),
+        loopback: false,
+    };
+    let mut target = target(params);
+    let mut direct_error = None;
+    // With a host, a loopback URL means that host and not the console's machine.
+    if params.reach == Reach::Direct && !(params.host.is_some() && urls.iter().any(|url| is_local_url(url))) {
+        target.members = urls.iter().map(|url| seed(url, None)).collect();
+        match first_responding(planner, &target).await {
+            Ok(connected) => return Ok(connected),
+            Err(error) => direct_error = Some(error),
+        }
+    }
+    let locations = locator.locate(&urls.iter().map(|url| vec![url.clone()]).collect::<Vec<_>>()).await;
+    let hosts = locations.into_iter().map(|location| location.map(|l| l.host.id).or(params.host.clone()));
+    target.members = urls.iter().zip(hosts).map(|(url, host)| seed(url, host)).collect();
+    target.reach = Reach::Ssh;
+    let has_host = target.members.iter().any(|member| member.host.is_some());
+    first_responding(planner, &target).await.map_err(|error| match direct_error {
+        Some(direct) if has_host && direct != error => format!("{direct}. Through the SSH tunnel: {error}"),
+        Some(direct) => direct,
+        None => error,
+    })
+}
+
+/// The order of the members decides, so that plans are repeatable.
+async fn first_responding(planner: &Planner, target: &ClusterTarget) -> Result<(MemberClient, StatusReply), String> {
+    let attempts = join_all(target.members.iter().map(|seed| attempt(planner, target, seed))).await;
+    let mut errors = Vec::new();
+    for (seed, attempt) in target.members.iter().zip(attempts) {
+        match attempt {
+            Ok(connected) => return Ok(connected),
+            Err(error) if target.members.len() == 1 => errors.push(error),
+            Err(error) => errors.push(format!("{}: {error}", seed.client_url)),
+        }
+    }
+    Err(errors.join("; "))
+}
+
+async fn attempt(
+    planner: &Planner,
+    target: &ClusterTarget,
+    seed: &MemberTarget,
+) -> Result<(MemberClient, StatusReply), String> {
+    let client = planner.client(target, seed).await?;
+    let status = client.status(DEADLINE).await.map_err(|error| error.to_string())?;
+    Ok((client, status))
+}
+
+/// Whether more members respond through SSH tunnels than accept a direct connection.
+pub(super) async fn tunnel_reaches_more(planner: &Planner, target: &ClusterTarget) -> bool {
+    let direct = join_all(target.members.iter().map(accepts)).await.into_iter().filter(|open| *open).count();
+    if target.members.iter().filter(|member| member.host.is_some()).count() <= direct {
+        return false;
+    }
+    let tunnels = ClusterTarget { reach: Reach::Ssh, ..target.clone() };
+    let silent = join_all(tunnels.members.iter().map(|member| silence(planner, &tunnels, member))).await;
+    silent.iter().filter(|why| why.is_none()).count() > direct
+}
+
+async fn accepts(member: &MemberTarget) -> bool {
+    let Ok(address) = split_url(&member.client_url) else { return false };
+    let on_its_host_only = member.host.is_some() && is_local_url(&member.client_url);
+    !on_its_host_only && matches!(timeout(CONNECT, TcpStream::connect(address)).await, Ok(Ok(_)))
+}
