@@ -7,6 +7,7 @@ pub mod problem;
 mod approvals;
 mod audit;
 mod clusters;
+mod connection;
 mod console;
 mod credentials;
 mod drills;
@@ -103,6 +104,9 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(clusters::get_cluster, clusters::forget_cluster))
         .routes(routes!(clusters::get_cluster_status))
         .routes(routes!(clusters::list_cluster_members))
+        .routes(routes!(connection::list_cluster_capabilities))
+        .routes(routes!(connection::set_cluster_connection))
+        .routes(routes!(connection::set_member_host))
         .routes(routes!(fleet::get_cluster_trend))
         .routes(routes!(fleet::set_cluster_labels))
         .routes(routes!(fleet::set_cluster_maintenance, fleet::end_cluster_maintenance))

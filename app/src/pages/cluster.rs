@@ -3,8 +3,10 @@
 
 mod actions;
 mod backups;
+mod capabilities;
 mod change;
 mod config;
+mod connection;
 mod logs;
 mod members;
 mod no_quorum;
@@ -113,6 +115,7 @@ fn below_head(content: fn(ClusterSignal) -> AnyView) -> AnyView {
 pub(super) fn seeded(page: ClusterPage) -> Option<ClusterSignal> {
     let live = Live::get();
     let id = page.view.id.clone();
+    capabilities::Capabilities::provide(&id, page.capabilities);
     live.backups().seed(vec![(id.clone(), page.backups)]);
     live.seed(vec![page.view], false);
     live.cluster(&id)
@@ -186,6 +189,7 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
             {ready_hosts}
         </section>
         {change::dialog(view.clone(), chosen)}
+        {capabilities::panel(view.clone())}
         {trends::panel(id.clone(), trend)}
         {patroni::panel(id.clone())}
         <div class="columns">

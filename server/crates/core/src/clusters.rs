@@ -17,11 +17,10 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, OperationId, Timestamp,
-    cluster::{ClusterEvent, ClusterRecord, ClusterView, Reach},
-    names::split_url,
+    cluster::{ClusterEvent, ClusterRecord, ClusterView, client_url},
     operation::OutputLine,
 };
-use quorate_etcd::{Access, MemberEndpoint, Via};
+use quorate_etcd::{Access, MemberEndpoint};
 use quorate_store::NewClusterEvent;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -122,21 +121,16 @@ impl Clusters {
 #[async_trait::async_trait]
 impl Endpoints for Clusters {
     async fn endpoint(&self, cluster: &ClusterRecord, member: &MemberAddress) -> Result<MemberEndpoint, String> {
-        let url = member.client_urls.first().ok_or("the member has not started yet and has no client URL")?;
-        let via = match (cluster.reach, &member.host) {
-            (Reach::Direct, _) => Via::Direct,
-            (Reach::Ssh, None) => return Err("no host is registered for the member's SSH tunnel".into()),
-            (Reach::Ssh, Some(host)) => {
-                let host = self.hosts.connected(host).await?;
-                let (address, port) = split_url(url)?;
-                Via::Unix(host.tunnel(&address, port).await.map_err(|e| e.to_string())?)
-            }
-        };
+        let recorded = cluster.members.iter().find(|recorded| recorded.name == member.name);
+        let url = client_url(&member.client_urls, &[], recorded.map(|recorded| recorded.client_url.as_str()));
+        let url = url.ok_or("the member has not started yet and has no client URL")?;
+        let host = member.host.as_ref().map(|host| self.hosts.connected(host));
+        let via = quorate_operations::route::via(cluster.reach, &url, host).await?;
         let access = match &cluster.access {
             Some(id) => self.access(id).await?,
             None => Access::default(),
         };
-        Ok(MemberEndpoint { url: url.clone(), via, access })
+        Ok(MemberEndpoint { url, via, access })
     }
 }
 

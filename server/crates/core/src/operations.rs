@@ -3,6 +3,7 @@
 
 pub mod approvals;
 mod clusters;
+mod connection;
 mod host_tasks;
 mod inventory;
 mod reach;

@@ -5,6 +5,7 @@
 //! run, bounded by a deadline and harmless to repeat. Who may start what is decided in `core`.
 
 mod bulk;
+mod capabilities;
 pub mod config;
 pub mod context;
 mod discover;
@@ -23,6 +24,7 @@ mod quorum_probe;
 pub mod recovery;
 pub mod render;
 mod restoring;
+pub mod route;
 pub mod runbook;
 pub mod shell;
 pub mod steps;
