@@ -1,0 +1,46 @@
+//! Drift and its repair in adopted clusters.
+
+use super::cluster::Cluster;
+use quorate_testkit::app::text;
+use serde_json::{Value, json};
+
+/// The names of the drifted items of all members, sorted.
+async fn drift(cluster: &Cluster) -> Vec<String> {
+    let report = cluster.site.app.get(&format!("/clusters/{}/configurations", cluster.id)).await;
+    assert!(!report.to_string().contains("s3cret"), "{report}");
+    let mut names = Vec::new();
+    for member in report.as_array().expect("members") {
+        assert_eq!((&member["problem"], &member["not_here"]), (&json!(""), &json!("")), "{member}");
+        names.extend(member["drift"].as_array().expect("drift").iter().map(|item: &Value| text(&item["what"])));
+    }
+    names.sort();
+    names
+}
+
+/// `spoil` changes the token of one member.
+async fn is_repaired(layout: &str, spoil: &str) {
+    let cluster = Cluster::adopted(layout, 3, 3).await;
+    assert_eq!(drift(&cluster).await, ["initial-cluster-state"; 3], "paths and units are not drift");
+    cluster.site.lab.exec(&cluster.site.lab.hosts()[1], spoil).await;
+    assert_eq!(drift(&cluster).await[3..], ["initial-cluster-token"]);
+    cluster.run("repair_drift", json!({"cluster": cluster.id})).await;
+    assert_eq!(drift(&cluster).await, [""; 0]);
+    cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"auto_compaction_hours": 0}})).await;
+    assert_eq!(drift(&cluster).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_an_environment_file_with_a_password() {
+    is_repaired("env-root", "printf 'ETCDCTL_USER=root:s3cret\\nETCD_INITIAL_CLUSTER_TOKEN=other' >>/etc/etcd.env")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_flags() {
+    is_repaired("flags", "sed -i 's/cluster-token./&other/' /etc/systemd/system/etcd.service").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_yaml_with_a_wildcard_address() {
+    is_repaired("any-address", "echo 'initial-cluster-token: other' >>/etc/etcd/etcd.conf").await;
+}
