@@ -4,7 +4,9 @@
 
 use rustls::{
     ClientConfig, RootCertStore,
+    crypto::ring::sign::any_supported_type,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
@@ -118,11 +120,15 @@ impl Material {
         let chain = certificates("certificate", certificate)?;
         let no_key = "Expected an unencrypted PEM private key, starting with “-----BEGIN … PRIVATE KEY-----”";
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| bad("key", no_key))?;
-        let paired = config.with_client_auth_cert(chain, key).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => bad("key", "The private key does not match the certificate"),
-            other => bad("certificate", format!("Invalid certificate or private key: {other}")),
-        });
-        paired.map(full_handshakes)
+        let key = any_supported_type(&key).map_err(|error| bad("key", format!("Invalid private key: {error}")))?;
+        // rustls' own comparison rejects X.509 version 1, which etcd accepts from clients.
+        let (_, own) = X509Certificate::from_der(&chain[0])
+            .map_err(|error| bad("certificate", format!("Invalid certificate: {error}")))?;
+        if key.public_key().as_deref() != Some(own.public_key().raw) {
+            return Err(bad("key", "The private key does not match the certificate"));
+        }
+        let resolver = SingleCertAndKey::from(CertifiedKey::new(chain.clone(), key));
+        Ok(full_handshakes(config.with_client_cert_resolver(Arc::new(resolver))))
     }
 }
 
@@ -189,7 +195,7 @@ pub(crate) fn tls_words(error: &rustls::Error) -> Option<String> {
             Bad::NotValidForName | Bad::NotValidForNameContext { .. } => {
                 "the server certificate is not valid for the host in this URL"
             }
-            _ => return Some(format!("invalid server certificate: {bad}")),
+            _ => return Some(invalid_server_certificate(bad)),
         },
         Error::AlertReceived(Alert::CertificateRequired) => {
             "the server requires a client certificate, but none is configured"
@@ -205,6 +211,19 @@ pub(crate) fn tls_words(error: &rustls::Error) -> Option<String> {
         _ => return None,
     };
     Some(words.to_owned())
+}
+
+/// rustls reports the faults of common hand-made certificates only through the names of webpki's errors.
+fn invalid_server_certificate(error: &rustls::CertificateError) -> String {
+    let name = format!("{error:?}");
+    let advice = if name.contains("CaUsedAsEndEntity") {
+        "the server certificate is marked as a CA: reissue it with `-addext basicConstraints=CA:FALSE`"
+    } else if name.contains("UnsupportedCertVersion") {
+        "the server certificate is X.509 version 1: reissue it with the member's addresses in `subjectAltName`"
+    } else {
+        "invalid server certificate"
+    };
+    format!("{advice} ({error})")
 }
 
 #[cfg(test)]

@@ -1,1 +1,40 @@
-//! Certificates.
+//! X.509 for etcd clusters: reads, validates and issues certificates. It has no I/O, and the caller supplies the time.
+
+mod authority;
+mod certificate;
+mod pair;
+#[cfg(test)]
+mod tests;
+
+pub use authority::Authority;
+pub use certificate::{bundle, check_dates, covers, inspect, inspect_each, trusts};
+pub use pair::KeyPair;
+
+/// The organization in the subject of every certificate that this crate creates.
+const ORGANIZATION: &str = "Quorate";
+
+/// Why a certificate or key was refused. The message never contains key material.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct PkiError {
+    /// The input at fault: `certificate` or `key`.
+    pub field: &'static str,
+    /// What is wrong.
+    pub message: String,
+}
+
+impl PkiError {
+    fn certificate(message: impl Into<String>) -> Self {
+        Self { field: "certificate", message: message.into() }
+    }
+
+    fn key(message: impl Into<String>) -> Self {
+        Self { field: "key", message: message.into() }
+    }
+}
+
+/// The PEM encoding of `der`.
+fn encode(label: &str, der: &[u8]) -> String {
+    let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+    pem::encode_config(&pem::Pem::new(label, der), config)
+}

@@ -94,6 +94,7 @@ impl Store {
                 )
             })
             .await?;
+        self.delete_unused_certificates().await?;
         let key_undos = self
             .delete_old(now.0, || {
                 sqlx::query("DELETE FROM key_undo WHERE rowid IN (SELECT rowid FROM key_undo WHERE until <= ? LIMIT ?)")
@@ -151,6 +152,18 @@ impl Store {
             revision_marks,
             failed_snapshots,
         })
+    }
+
+    /// An unfinished operation can still register its cluster, or bring it back by a rollback.
+    async fn delete_unused_certificates(&self) -> Result<()> {
+        let query = sqlx::query(
+            "DELETE FROM cluster_certificates WHERE cluster NOT IN (SELECT id FROM clusters)
+                 AND NOT EXISTS (SELECT 1 FROM operations o WHERE o.cluster = cluster_certificates.cluster
+                     AND o.state NOT IN ('done', 'unwound', 'handed_over'))",
+        );
+        let mut tx = self.begin().await?;
+        tx.execute(query, "pruning").await?;
+        tx.commit().await
     }
 
     /// Gives free pages back, some at a time, so that others write in between.

@@ -9,7 +9,7 @@ use crate::{
     DataDirLock, MasterKey, NewAudit, Result, Store, StoreError, Tx,
     cells::Cells,
     data_dir::{self, DATABASE_FILE, KEY_FILE},
-    key_files, key_undo,
+    key_files, key_undo, pki,
     seal::{Place, Sealer},
     second_factors,
     secrets::sealed,
@@ -152,7 +152,7 @@ macro_rules! table {
     };
 }
 
-const TABLES: [Table; 6] = [
+const TABLES: [Table; 7] = [
     table!("secrets", "id, purpose", |row| Ok((row.cell("id")?, row.cell("purpose")?))),
     table!("sealed_settings", "name", |row| Ok((row.cell("name")?, settings::PURPOSE.into()))),
     table!("key_undo", "id", |row| Ok((row.cell("id")?, key_undo::PURPOSE.into()))),
@@ -160,6 +160,9 @@ const TABLES: [Table; 6] = [
         Ok((key_files::row_of(row.cell::<String>("file")?, row.count("number")?), key_files::PURPOSE.into()))
     }),
     table!("second_factors", "user", |row| Ok((row.cell("user")?, second_factors::PURPOSE.into()))),
+    table!("cluster_certificates", "cluster, name", |row| {
+        Ok((pki::row_of(&row.cell::<String>("cluster")?, &row.cell::<String>("name")?), pki::PURPOSE.into()))
+    }),
     table!("master_key_check", "id", |_| Ok((CHECK.row.into(), CHECK.purpose.into()))),
 ];
 

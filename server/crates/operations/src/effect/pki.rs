@@ -65,6 +65,7 @@ pub enum PkiWork {
     },
     /// Creates or updates the console's credentials. The login and the Common Name are kept. Once `trust` includes
     /// the next CA, that CA also issues the client certificates, so the members must trust it by then.
+    /// Without any CA to trust, only the login remains.
     ConsoleCredentials {
         /// The secret that holds them.
         access: SecretId,
@@ -100,6 +101,9 @@ impl PkiWork {
                 format!("write {source} to {certificate}, and its key to {key} ({owner}:{group} 0600)")
             }
             Self::WriteTrust { cas, also, path, .. } => format!("write {} to {path}", trusted(cas, also)),
+            Self::ConsoleCredentials { trust, also, .. } if trust.is_empty() && also.is_empty() => {
+                "remove the certificates from the console's credentials".into()
+            }
             Self::ConsoleCredentials { issuer, trust, also, .. } => {
                 let issue = |slot: CaSlot| format!(" and issue its client certificate from the {} CA", slot.as_str());
                 format!("make the console trust {}{}", trusted(trust, also), issuer.map(issue).unwrap_or_default())

@@ -1,0 +1,40 @@
+//! Changes a cluster's credentials in place, so that stored plans, which refer to them by ID, keep working.
+
+use crate::{clusters::Clusters, error::CoreError};
+use quorate_domain::{ClusterId, SecretId};
+use quorate_etcd::Material;
+use quorate_store::CLUSTER_ACCESS;
+
+impl Clusters {
+    /// Changes or creates the credentials `id` of `cluster`, and reconnects its poller. Other clusters that were adopted
+    /// with the same credentials keep an unchanged copy.
+    pub(crate) async fn update_access(
+        &self,
+        cluster: &ClusterId,
+        id: &SecretId,
+        change: impl FnOnce(&mut Material) -> Result<(), CoreError> + Send,
+    ) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        let before = tx.secret(id, CLUSTER_ACCESS).await?;
+        let before = before.as_ref().map(Material::read).transpose().map_err(CoreError::internal)?.unwrap_or_default();
+        let mut after = before.clone();
+        change(&mut after)?;
+        after.access().map_err(|bad| CoreError::conflict(bad.message))?;
+
+        let mut others = tx.clusters().await?;
+        others.retain(|other| other.id != *cluster && other.access.as_ref() == Some(id));
+        for other in &mut others {
+            let copy = SecretId::from_random(self.random());
+            tx.put_secret(&copy, CLUSTER_ACCESS, &before.to_text(), self.now()).await?;
+            tx.set_cluster_tls(&other.id, None, Some(&copy)).await?;
+            other.access = Some(copy);
+        }
+        tx.put_secret(id, CLUSTER_ACCESS, &after.to_text(), self.now()).await?;
+        tx.commit().await?;
+
+        let live = self.live()?;
+        others.into_iter().for_each(|other| live.set_record(other));
+        live.reconnect(cluster);
+        Ok(())
+    }
+}

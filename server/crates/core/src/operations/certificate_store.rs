@@ -1,0 +1,43 @@
+//! Connects the executor's certificate effects to the `pki` area.
+
+use crate::{error::chain, operations::Operations};
+use quorate_domain::{ClusterId, pki::CaSlot};
+use quorate_operations::{
+    certificates::CertificateStore,
+    effect::{Issuer, PkiWork},
+};
+use quorate_pki::KeyPair;
+
+#[async_trait::async_trait]
+impl CertificateStore for Operations {
+    async fn member_certificate(
+        &self,
+        cluster: &ClusterId,
+        issuer: &Issuer,
+        common_name: &str,
+        names: &[String],
+    ) -> Result<KeyPair, String> {
+        self.pki.member_certificate(cluster, issuer, common_name, names).await.map_err(|error| chain(&error))
+    }
+
+    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, String> {
+        self.pki.trust(cluster, cas, also).await.map_err(|error| chain(&error))
+    }
+
+    async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), String> {
+        let applied = match work {
+            PkiWork::CreateCa { slot } => self.pki.create_ca(cluster, *slot).await,
+            PkiWork::DiscardCa { slot } => self.pki.discard_ca(cluster, *slot).await,
+            PkiWork::ActivateNextCa => self.pki.activate_next_ca(cluster).await,
+            PkiWork::ConsoleCredentials { access, issuer, trust, also } => {
+                let ca = self.trust(cluster, trust, also).await?;
+                // The key browser's clients hold the previous certificates.
+                self.pki.update_credentials(cluster, access, *issuer, ca).await.map(|()| self.keys.forget(cluster))
+            }
+            PkiWork::WriteCertificate { .. } | PkiWork::WriteTrust { .. } => {
+                return Err("writing a certificate file needs a host".into());
+            }
+        };
+        applied.map_err(|error| chain(&error))
+    }
+}

@@ -1,0 +1,257 @@
+//! The CAs and certificates of clusters. A CA's key never leaves the console.
+
+mod served;
+mod work;
+
+use crate::{
+    actor::Actor,
+    audit::AuditDraft,
+    auth::Auth,
+    clusters::Clusters,
+    context::area,
+    error::{CoreError, sentence},
+    hosts::Hosts,
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    ClusterId, Problem,
+    cluster::{ClusterRecord, Scheme},
+    names::check_name,
+    pki::{CaSlot, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate},
+};
+use quorate_etcd::Material;
+use quorate_pki::{Authority, KeyPair, PkiError, bundle, inspect, inspect_each, trusts};
+use quorate_store::{CLUSTER_ACCESS, CertificateName, Tx};
+use secrecy::ExposeSecret;
+
+/// The longest Common Name that RFC 5280 allows.
+const COMMON_NAME_MAX: usize = 64;
+
+area! {
+    /// CAs and certificates.
+    Pki { auth: Auth, hosts: Hosts, clusters: Clusters }
+    state {}
+}
+
+impl From<PkiError> for CoreError {
+    fn from(error: PkiError) -> Self {
+        Problem::field(error.field, sentence(&error.message)).into()
+    }
+}
+
+impl Pki {
+    /// The public parts of everything that is stored for a cluster, which need not be registered yet.
+    pub(crate) async fn stored(&self, cluster: &ClusterId) -> Result<ClusterPki, CoreError> {
+        let mut pki = ClusterPki { auto_renew: self.store.auto_renew(cluster).await?, ..ClusterPki::default() };
+        for (name, pem) in self.store.certificates(cluster).await? {
+            let info = inspect(&pem)?;
+            match name {
+                CertificateName::Ca(CaSlot::Current) => pki.current = Some(info),
+                CertificateName::Ca(CaSlot::Next) => pki.next = Some(info),
+                CertificateName::Member(member) => drop(pki.supplied.insert(member, info)),
+            }
+        }
+        if let Some(access) = self.store.cluster(cluster).await?.and_then(|record| record.access)
+            && let Some(text) = self.store.secret(&access, CLUSTER_ACCESS).await?
+        {
+            let material = Material::read(&text).map_err(CoreError::internal)?;
+            pki.console = inspect(&material.certificate).ok();
+            pki.console_trust = bundle([material.ca.as_str()]);
+        }
+        Ok(pki)
+    }
+
+    /// The CAs and certificates that are stored for the permit's cluster, without keys.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn cluster_pki(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterPki, CoreError> {
+        self.stored(&self.clusters.record_of(permit.cluster()?).await?.id).await
+    }
+
+    /// Stores a CA with its key. No host changes.
+    ///
+    /// # Errors
+    /// `Invalid` at `certificate`, `key` or `rotation`; `Conflict` during an operation; `Reauthenticate`.
+    pub async fn import_ca(&self, permit: &Permit<act::RunDangerous>, ca: ImportCa) -> Result<ClusterPki, CoreError> {
+        let (record, audit) = self.authorize(permit, "ca.import").await?;
+        let authority = Authority::import(&ca.certificate, &ca.key, self.now())?;
+        let (pair, info) = (authority.pair(), inspect(&authority.pair().certificate)?);
+        let mut tx = self.begin_when_idle(&record).await?;
+        let pki = self.stored(&record.id).await?;
+        let slot = match (record.scheme, ca.rotation) {
+            (Scheme::Http, true) => {
+                let why = format!("{} does not use TLS. Import the CA without rotation, then enable TLS", record.name);
+                return Err(Problem::field("rotation", why).into());
+            }
+            (Scheme::Https, true) if pki.current.is_some_and(|current| current.fingerprint == info.fingerprint) => {
+                return Err(Problem::field("certificate", "This CA is already the current CA").into());
+            }
+            (Scheme::Https, false) if !trusts(&pki.console_trust, &pair.certificate, self.now()) => {
+                let why = format!(
+                    "{} does not trust \"{}\". Import the CA that signed the members' certificates, or import this one \
+                     for rotation (\"rotation\": true) and rotate the CA",
+                    record.name, info.subject
+                );
+                return Err(Problem::field("certificate", why).into());
+            }
+            (_, true) => CaSlot::Next,
+            (_, false) => CaSlot::Current,
+        };
+        tx.put_certificate(&record.id, &CertificateName::Ca(slot), &pair.certificate, &pair.key).await?;
+        let detail = format!("{} CA, SHA-256 {}, {}", slot.as_str(), info.fingerprint, info.subject);
+        self.commit(tx, audit.detail(&detail), &record).await
+    }
+
+    /// Stores a certificate with its key for a present or future member. Operations check its names and install it.
+    ///
+    /// # Errors
+    /// `Invalid` at `member`, `certificate` or `key`; `Conflict` during an operation; `Reauthenticate`.
+    pub async fn supply_certificate(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        member: &str,
+        supplied: MemberCertificate,
+    ) -> Result<ClusterPki, CoreError> {
+        let (record, audit) = self.authorize(permit, "member_certificate.upload").await?;
+        if !record.members.iter().any(|known| known.name == member) {
+            check_name(member).map_err(|why| Problem::field("member", why))?;
+        }
+        if !uses_tls(&record) {
+            let why = format!("{} does not use TLS. Import a CA, or let the console generate one", record.name);
+            return Err(Problem::field("certificate", why).into());
+        }
+        // The console knows no CA if only the peers use TLS. Planning checks the members' own CA files in any case.
+        let trust = self.stored(&record.id).await?.console_trust;
+        let trust = Some(trust.as_str()).filter(|trust| !trust.is_empty());
+        let pair = KeyPair::of_member(&supplied.certificate, &supplied.key, trust, self.now())?;
+        let detail = format!("{member}, SHA-256 {}", inspect(&pair.certificate)?.fingerprint);
+        let mut tx = self.begin_when_idle(&record).await?;
+        tx.put_certificate(&record.id, &CertificateName::Member(member.into()), &pair.certificate, &pair.key).await?;
+        self.commit(tx, audit.detail(&detail), &record).await
+    }
+
+    /// Deletes an uploaded certificate from the console. The member keeps its files.
+    ///
+    /// # Errors
+    /// `NotFound`; `Conflict` during an operation.
+    pub async fn delete_supplied_certificate(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        member: &str,
+    ) -> Result<ClusterPki, CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let mut tx = self.begin_when_idle(&record).await?;
+        if !tx.delete_certificate(&record.id, &CertificateName::Member(member.into())).await? {
+            return Err(CoreError::not_found("uploaded certificate of", member));
+        }
+        self.commit(tx, draft(permit.actor(), "member_certificate.delete", &record).detail(member), &record).await
+    }
+
+    /// Switches the automatic renewal of the permit's cluster on or off.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn set_auto_renew(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        enabled: bool,
+    ) -> Result<ClusterPki, CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let mut tx = self.store.begin().await?;
+        tx.set_auto_renew(&record.id, enabled).await?;
+        let audit = draft(permit.actor(), "cluster.auto_renew", &record).detail(if enabled { "on" } else { "off" });
+        self.commit(tx, audit, &record).await
+    }
+
+    /// Issues a client certificate. Its key is not stored. Also works during an operation.
+    ///
+    /// # Errors
+    /// `Invalid` at `name` or `user`; `Conflict` without a valid CA; `Reauthenticate`.
+    pub async fn issue_client_certificate(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        request: NewClientCertificate,
+    ) -> Result<ClientCertificate, CoreError> {
+        let (record, audit) = self.authorize(permit, "client_certificate.issue").await?;
+        check_name(&request.name).map_err(|why| Problem::field("name", why))?;
+        let user = request.user.unwrap_or_default();
+        if user.chars().count() > COMMON_NAME_MAX || user.contains(char::is_control) {
+            let why = format!("Use at most {COMMON_NAME_MAX} characters and no control characters");
+            return Err(Problem::field("user", why).into());
+        }
+        let pki = self.stored(&record.id).await?;
+        // A rotation makes the console trust the next CA after all members do.
+        let trusted = inspect_each(&pki.console_trust);
+        let rotating = pki.next.iter().any(|next| trusted.iter().any(|ca| ca.fingerprint == next.fingerprint));
+        let authority = self.authority(&record.id, if rotating { CaSlot::Next } else { CaSlot::Current }).await?;
+        let pair = authority.issue_client(&request.name, &user, self.now())?;
+        let info = inspect(&pair.certificate)?;
+        let mut tx = self.store.begin().await?;
+        audit.detail(&format!("{}, SHA-256 {}", info.subject, info.fingerprint)).write(&mut tx, self.now()).await?;
+        tx.commit().await?;
+        // With their chains, because clients that use OpenSSL need a root.
+        let own = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
+        Ok(ClientCertificate {
+            ca: bundle(own.chain([pki.console_trust.as_str()])),
+            certificate: pair.certificate,
+            key: pair.key.expose_secret().to_owned(),
+            not_after: info.not_after,
+        })
+    }
+
+    async fn authority(&self, cluster: &ClusterId, slot: CaSlot) -> Result<Authority, CoreError> {
+        let stored = self.store.certificate_with_key(cluster, &CertificateName::Ca(slot)).await?;
+        let (certificate, key) = stored.ok_or_else(|| no_ca(slot))?;
+        Authority::import(&certificate, key.expose_secret(), self.now())
+            .map_err(|error| CoreError::conflict(format!("The CA cannot issue certificates: {error}. Rotate the CA")))
+    }
+
+    /// Requires a recent login for `action`, and returns the cluster with the action's audit record.
+    async fn authorize(
+        &self,
+        permit: &Permit<act::RunDangerous>,
+        action: &str,
+    ) -> Result<(ClusterRecord, AuditDraft), CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        self.auth.check_person(permit.actor(), action, &record.name).await?;
+        let audit = draft(permit.actor(), action, &record);
+        Ok((record, audit))
+    }
+
+    /// A plan names a CA by its slot, so the slots must not change between the steps of an operation.
+    async fn begin_when_idle(&self, record: &ClusterRecord) -> Result<Tx, CoreError> {
+        let mut tx = self.store.begin().await?;
+        match tx.unfinished_operation_on(record).await? {
+            Some(id) => {
+                Err(CoreError::conflict(format!("Operation {id} is in progress on {}; finish it first", record.name)))
+            }
+            None => Ok(tx),
+        }
+    }
+
+    async fn commit(&self, mut tx: Tx, audit: AuditDraft, record: &ClusterRecord) -> Result<ClusterPki, CoreError> {
+        audit.write(&mut tx, self.now()).await?;
+        tx.commit().await?;
+        self.stored(&record.id).await
+    }
+}
+
+fn draft(actor: &Actor, action: &str, record: &ClusterRecord) -> AuditDraft {
+    AuditDraft::by(actor, action, &record.name)
+}
+
+fn no_ca(slot: CaSlot) -> CoreError {
+    CoreError::conflict(match slot {
+        CaSlot::Current => "The console has no CA key for this cluster. Import the CA, or enable TLS first",
+        CaSlot::Next => "The console has no next CA for this cluster",
+    })
+}
+
+fn is_https(url: &str) -> bool {
+    url.starts_with("https://")
+}
+
+fn uses_tls(record: &ClusterRecord) -> bool {
+    record.members.iter().any(|member| is_https(&member.client_url) || is_https(&member.peer_url))
+}

@@ -1,0 +1,103 @@
+//! Lists the certificates that a cluster uses, as its members serve them now.
+
+use super::{Pki, is_https, uses_tls};
+use crate::{
+    error::CoreError,
+    permit::{Permit, act},
+};
+use futures::future::join_all;
+use quorate_domain::{
+    cluster::{ClusterMemberRecord, Reach},
+    names::{is_loopback, split_url},
+    pki::{CertificateInfo, CertificateStatus, CertificateUse},
+};
+use quorate_etcd::{Access, MemberEndpoint};
+use quorate_pki::{bundle, inspect, inspect_each};
+use std::time::Duration;
+
+const HANDSHAKE: Duration = Duration::from_secs(2);
+const TUNNEL: Duration = Duration::from_secs(4);
+
+impl Pki {
+    /// The certificates on each member's client and peer port, the console's client certificate, and the CAs.
+    ///
+    /// # Errors
+    /// `NotFound`. An unreachable port is an entry with a problem.
+    pub async fn certificates(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<CertificateStatus>, CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let pki = self.stored(&record.id).await?;
+        let access = match &record.access {
+            Some(id) => self.clusters.access(id).await.unwrap_or_default(),
+            None => Access::default(),
+        };
+        let mut probes = Vec::new();
+        for member in &record.members {
+            for (usage, url) in [(CertificateUse::Client, &member.client_url), (CertificateUse::Peer, &member.peer_url)]
+            {
+                if is_https(url) {
+                    probes.push(self.probe(usage, member, url, record.reach, &access));
+                }
+            }
+        }
+        let mut list = join_all(probes).await;
+
+        let in_use = uses_tls(&record);
+        list.extend(pki.console.filter(|_| in_use).map(|info| self.status(CertificateUse::Console, Ok(info))));
+        let own = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
+        for ca in inspect_each(&bundle(own.chain(in_use.then_some(pki.console_trust.as_str())))) {
+            let next = pki.next.as_ref().is_some_and(|next| next.fingerprint == ca.fingerprint);
+            list.push(self.status(if next { CertificateUse::NextCa } else { CertificateUse::Ca }, Ok(ca)));
+        }
+        Ok(list)
+    }
+
+    async fn probe(
+        &self,
+        usage: CertificateUse,
+        member: &ClusterMemberRecord,
+        url: &str,
+        reach: Reach,
+        access: &Access,
+    ) -> CertificateStatus {
+        let served = self.served(member, url, reach, access).await;
+        let info = served.and_then(|pem| inspect(&pem).map_err(|error| error.to_string()));
+        CertificateStatus { member: member.name.clone(), url: url.to_owned(), ..self.status(usage, info) }
+    }
+
+    /// Falls back to the SSH tunnel, because the peer port is often open only to other members.
+    async fn served(
+        &self,
+        member: &ClusterMemberRecord,
+        url: &str,
+        reach: Reach,
+        access: &Access,
+    ) -> Result<String, String> {
+        let (address, port) = split_url(url)?;
+        let direct = MemberEndpoint::direct(url).with_access(access.clone());
+        let Some(host) = &member.host else { return direct.served_certificates(HANDSHAKE).await };
+        if reach == Reach::Direct
+            && !is_loopback(&address)
+            && let Ok(pem) = direct.served_certificates(HANDSHAKE).await
+        {
+            return Ok(pem);
+        }
+        let tunnel = async {
+            let host = self.hosts.connected(host).await?;
+            let socket = host.tunnel(&address, port).await.map_err(|error| error.to_string())?;
+            MemberEndpoint::unix(url, socket).with_access(access.clone()).served_certificates(HANDSHAKE).await
+        };
+        let served = tokio::time::timeout(TUNNEL, tunnel).await.unwrap_or_else(|_| Err("timed out".into()));
+        served.map_err(|why| format!("cannot read the certificate through the SSH tunnel: {why}"))
+    }
+
+    fn status(&self, usage: CertificateUse, info: Result<CertificateInfo, String>) -> CertificateStatus {
+        CertificateStatus {
+            usage,
+            member: String::new(),
+            url: String::new(),
+            validity: info.as_ref().ok().map(|info| info.validity(self.now())),
+            problem: info.as_ref().err().cloned().unwrap_or_default(),
+            certificate: info.ok(),
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The console's side of the certificate effects. Each function is safe to repeat.
+
+use super::{Pki, no_ca};
+use crate::error::CoreError;
+use quorate_domain::{ClusterId, SecretId, pki::CaSlot};
+use quorate_etcd::Material;
+use quorate_operations::effect::Issuer;
+use quorate_pki::{Authority, KeyPair, bundle, check_dates, inspect, inspect_each};
+use quorate_store::CertificateName;
+
+impl Pki {
+    pub(crate) async fn member_certificate(
+        &self,
+        cluster: &ClusterId,
+        issuer: &Issuer,
+        common_name: &str,
+        names: &[String],
+    ) -> Result<KeyPair, CoreError> {
+        match issuer {
+            Issuer::Ca(slot) => {
+                Ok(self.authority(cluster, *slot).await?.issue_member(common_name, names, self.now())?)
+            }
+            Issuer::Supplied { member } => {
+                let stored = self.store.certificate_with_key(cluster, &CertificateName::Member(member.clone())).await?;
+                let (certificate, key) =
+                    stored.ok_or_else(|| CoreError::not_found("uploaded certificate of", member))?;
+                check_dates(&certificate, self.now())?;
+                Ok(KeyPair { certificate, key })
+            }
+        }
+    }
+
+    /// Leaves out the chain of an intermediate CA: with its root, etcd would admit every certificate below that root.
+    pub(crate) async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, CoreError> {
+        let pki = self.stored(cluster).await?;
+        let mut own = Vec::new();
+        for slot in cas {
+            own.extend(inspect_each(&pki.ca(*slot).ok_or_else(|| no_ca(*slot))?.pem).into_iter().next());
+        }
+        Ok(bundle(own.iter().map(|ca| ca.pem.as_str()).chain([also])))
+    }
+
+    pub(crate) async fn create_ca(&self, cluster: &ClusterId, slot: CaSlot) -> Result<(), CoreError> {
+        let (name, mut tx) = (CertificateName::Ca(slot), self.store.begin().await?);
+        if tx.certificate_with_key(cluster, &name).await?.is_none() {
+            let authority = Authority::generate(&format!("{cluster} {}", self.now().to_compact()), self.now())?;
+            tx.put_certificate(cluster, &name, &authority.pair().certificate, &authority.pair().key).await?;
+        }
+        Ok(tx.commit().await?)
+    }
+
+    pub(crate) async fn discard_ca(&self, cluster: &ClusterId, slot: CaSlot) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        tx.delete_certificate(cluster, &CertificateName::Ca(slot)).await?;
+        Ok(tx.commit().await?)
+    }
+
+    pub(crate) async fn activate_next_ca(&self, cluster: &ClusterId) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        if let Some((certificate, key)) = tx.certificate_with_key(cluster, &CertificateName::Ca(CaSlot::Next)).await? {
+            tx.delete_certificates(cluster).await?;
+            tx.put_certificate(cluster, &CertificateName::Ca(CaSlot::Current), &certificate, &key).await?;
+        }
+        Ok(tx.commit().await?)
+    }
+
+    /// Makes the credentials `access` trust `ca`, and replaces their certificate if there is an `issuer`.
+    pub(crate) async fn update_credentials(
+        &self,
+        cluster: &ClusterId,
+        access: &SecretId,
+        issuer: Option<CaSlot>,
+        ca: String,
+    ) -> Result<(), CoreError> {
+        let in_use = self.store.cluster(cluster).await?.is_some_and(|record| record.access.as_ref() == Some(access));
+        let authority = match issuer {
+            Some(slot) => Some(self.authority(cluster, slot).await?),
+            None => None,
+        };
+        let change = |material: &mut Material| {
+            if let Some(authority) = authority {
+                // New credentials can have the ID of those that a removed cluster of the same name left behind.
+                if !in_use {
+                    *material = Material::default();
+                }
+                let user = inspect(&material.certificate).map(|info| info.common_name).unwrap_or_default();
+                let pair = authority.issue_client("console", &user, self.now())?;
+                (material.certificate, material.key) = (pair.certificate, pair.key);
+            } else if ca.is_empty() {
+                (material.certificate, material.key) = Default::default();
+            }
+            material.ca = ca;
+            Ok(())
+        };
+        self.clusters.update_access(cluster, access, change).await
+    }
+}

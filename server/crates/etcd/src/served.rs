@@ -1,0 +1,83 @@
+//! Reads the certificate that a port serves, even if it is expired or untrusted.
+
+use crate::MemberEndpoint;
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    crypto::ring::default_provider,
+    pki_types::{CertificateDer, ServerName, UnixTime},
+};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+impl MemberEndpoint {
+    /// The certificate chain that this client or peer URL serves, in PEM. The chain is not verified, so the connection
+    /// carries no request.
+    ///
+    /// # Errors
+    /// The port is unreachable or does not use TLS.
+    pub async fn served_certificates(&self, deadline: Duration) -> Result<String, String> {
+        // With the console's client certificate, etcd does not log a rejected connection on the client port.
+        let mut config = match &self.access.tls {
+            Some(config) => ClientConfig::clone(config),
+            None => ClientConfig::builder_with_provider(Arc::new(default_provider()))
+                .with_safe_default_protocol_versions()
+                .map_err(|error| error.to_string())?
+                .with_root_certificates(RootCertStore::empty())
+                .with_no_client_auth(),
+        };
+        let recorder = Arc::new(Recorder::default());
+        config.dangerous().set_certificate_verifier(recorder.clone());
+        let mut endpoint = self.clone();
+        endpoint.access.tls = Some(Arc::new(config));
+        let handshake = tokio::time::timeout(deadline, endpoint.stream(b"http/1.1")).await;
+        recorder.0.get().cloned().ok_or_else(|| match handshake {
+            Ok(Ok(_)) => format!("{} does not use TLS", self.url),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no TLS handshake within {} s", deadline.as_secs()),
+        })
+    }
+}
+
+/// Records the chain and accepts everything.
+#[derive(Debug, Default)]
+struct Recorder(OnceLock<String>);
+
+impl ServerCertVerifier for Recorder {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let encode = |der: &CertificateDer<'_>| pem::encode(&pem::Pem::new("CERTIFICATE", der.to_vec()));
+        self.0.get_or_init(|| encode(leaf) + &intermediates.iter().map(encode).collect::<String>());
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _message: &[u8],
+        _certificate: &CertificateDer<'_>,
+        _signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _message: &[u8],
+        _certificate: &CertificateDer<'_>,
+        _signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        default_provider().signature_verification_algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,155 @@
+//! Certificate effects as OpenSSL commands. The console exports no key, so the script uses a local directory of its own.
+
+use super::remote_words;
+use crate::{
+    certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY},
+    effect::{Effect, Issuer, PkiWork},
+    plan::{Login, Plan},
+    shell::word,
+};
+use quorate_domain::pki::CaSlot;
+use std::net::IpAddr;
+
+const FUNCTIONS: &str = r#"# The directory $PKI holds current.crt and current.key (the CA), next.crt and next.key (the CA to rotate to), and
+# member-NAME.crt and member-NAME.key (certificates issued elsewhere). Quorate does not export the keys that it stores.
+(umask 077; mkdir -p "$PKI")
+need() { for f; do [ -s "$PKI/$f" ] || { echo "$PKI/$f is missing: put it there, or set PKI to its directory" >&2; exit 1; }; done; }
+new_pair() { # FILE DAYS SUBJECT OPTION...
+  (umask 077; openssl req -config /dev/null -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+    -keyout "$1.key" -out "$1.crt" -days "$2" -subj "$3" "${@:4}")
+}
+new_ca() {
+  [ -s "$PKI/$1.crt" ] || new_pair "$PKI/$1" 3653 "/CN=etcd CA $(date -u +%Y%m%d-%H%M%S) $1" \
+    -addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign,cRLSign
+}
+issue() { # CA FILE SUBJECT OPTION...
+  need "$1.crt" "$1.key"
+  new_pair "$2" 365 "$3" -CA "$PKI/$1.crt" -CAkey "$PKI/$1.key" -addext basicConstraints=critical,CA:FALSE \
+    -addext keyUsage=critical,digitalSignature "${@:4}"
+  cat "$PKI/$1.crt" >>"$2.crt"
+}
+"#;
+
+/// The shell functions, if the plan has certificate effects.
+pub fn preamble(plan: &Plan) -> String {
+    if !plan.effects().any(|effect| matches!(effect, Effect::Pki(_))) {
+        return String::new();
+    }
+    let directory = word(&format!("./{}-pki", plan.cluster_name));
+    let mut script = format!("\n[ -n \"${{PKI:-}}\" ] || PKI={directory}\n{FUNCTIONS}");
+    if plan.cluster.is_none() {
+        script.push_str(&format!(
+            "# etcdctl on the hosts uses the members' certificates.\n\
+             ETCDCTL_CACERT={MANAGED_CA} ETCDCTL_CERT={MANAGED_CERTIFICATE} ETCDCTL_KEY={MANAGED_KEY}\n"
+        ));
+    }
+    script
+}
+
+/// The commands for `work`. `login` is the host of its lane, if it has one.
+pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
+    let put = |owner: &str, group: &str, mode: &str, path: &str| {
+        let install = ["install", "-D", "-o", owner, "-g", group, "-m", mode, "/dev/stdin", path];
+        login.map_or_else(|| "false".to_owned(), |login| remote_words(login, &install))
+    };
+    match work {
+        PkiWork::CreateCa { slot } => format!("new_ca {}", slot.as_str()),
+        PkiWork::DiscardCa { slot } => format!("rm -f \"$PKI\"/{0}.crt \"$PKI\"/{0}.key", slot.as_str()),
+        PkiWork::ActivateNextCa => {
+            "for f in key crt; do [ ! -e \"$PKI/next.$f\" ] || mv \"$PKI/next.$f\" \"$PKI/current.$f\"; done".into()
+        }
+        PkiWork::WriteCertificate { issuer, common_name, names, certificate, key, owner, group } => {
+            let (source, cleanup) = match issuer {
+                Issuer::Ca(slot) => (issue_member(*slot, common_name, names), "\nrm \"$pair\" \"$pair\".*"),
+                Issuer::Supplied { member } => {
+                    let name = word(&format!("member-{member}"));
+                    (format!("need {name}.crt {name}.key; pair=\"$PKI\"/{name}"), "")
+                }
+            };
+            let put_key = put(owner, group, "0600", key);
+            let write = if key == certificate {
+                format!("cat \"$pair.key\" \"$pair.crt\" | {put_key}")
+            } else {
+                format!("{put_key} <\"$pair.key\"\n{} <\"$pair.crt\"", put(owner, group, "0644", certificate))
+            };
+            format!("{source}\n{write}{cleanup}")
+        }
+        PkiWork::WriteTrust { cas, also, path, owner, group } => {
+            let files: Vec<String> = cas.iter().map(|slot| format!("{}.crt", slot.as_str())).collect();
+            let own: String = files.iter().map(|file| format!("openssl x509 -in \"$PKI\"/{file}; ")).collect();
+            let put = put(owner, group, "0644", path);
+            format!("need {}\n{{ {own}printf %s {}; }} | {put}", files.join(" "), word(also))
+        }
+        PkiWork::ConsoleCredentials { issuer: Some(slot), .. } => format!(
+            "# In Quorate: import the CA, and use console.crt and console.key as the cluster's credentials.\n\
+             issue {} \"$PKI/console\" /OU=console -addext extendedKeyUsage=clientAuth",
+            slot.as_str()
+        ),
+        PkiWork::ConsoleCredentials { issuer: None, .. } => {
+            ": # in Quorate: update the CA certificates in the cluster's credentials".into()
+        }
+    }
+}
+
+/// Leaves the certificate and the key in `$pair.crt` and `$pair.key`.
+fn issue_member(slot: CaSlot, common_name: &str, names: &[String]) -> String {
+    let kind = |name: &str| if name.parse::<IpAddr>().is_ok() { "IP" } else { "DNS" };
+    let names: Vec<String> = names.iter().map(|name| format!("{}:{name}", kind(name))).collect();
+    let mut subject = "/OU=etcd member".to_owned();
+    if !common_name.is_empty() {
+        subject += &format!("/CN={}", common_name.replace('\\', "\\\\").replace('/', "\\/").replace('+', "\\+"));
+    }
+    format!(
+        "pair=$(mktemp -p \"$PKI\")\nissue {} \"$pair\" {} -addext extendedKeyUsage=serverAuth,clientAuth -addext {}",
+        slot.as_str(),
+        word(&subject),
+        word(&format!("subjectAltName={}", names.join(",")))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_pki::{KeyPair, inspect};
+    use std::{fs, process::Command};
+
+    #[test]
+    fn the_commands_create_a_usable_member_certificate() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join("tls").join(name).display().to_string();
+        let (owner, group) = (nix::unistd::getuid().to_string(), nix::unistd::getgid().to_string());
+        let work = [
+            PkiWork::CreateCa { slot: CaSlot::Next },
+            PkiWork::ActivateNextCa,
+            PkiWork::WriteTrust {
+                cas: vec![CaSlot::Current],
+                also: String::new(),
+                path: path("ca.crt"),
+                owner: owner.clone(),
+                group: group.clone(),
+            },
+            PkiWork::WriteCertificate {
+                issuer: Issuer::Ca(CaSlot::Current),
+                common_name: "it's/m1".into(),
+                names: vec!["db1".into(), "10.0.0.1".into()],
+                certificate: path("m.crt"),
+                key: path("m.key"),
+                owner,
+                group,
+            },
+        ];
+        let login = Login { destination: "local".into(), port: 22, sudo: false };
+        let commands: Vec<String> = work.iter().map(|work| script(work, Some(&login))).collect();
+        let script =
+            format!("set -euo pipefail; PKI=pki; on() {{ sh -c \"$3\"; }}\n{FUNCTIONS}{}", commands.join("\n"));
+        let output = Command::new("bash").args(["-c", &script]).current_dir(&dir).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+        let [ca, certificate, key] = ["ca.crt", "m.crt", "m.key"].map(|name| fs::read_to_string(path(name)).unwrap());
+        let info = inspect(&certificate).unwrap();
+        KeyPair::of_member(&certificate, &key, Some(&ca), info.not_before).unwrap();
+        assert_eq!(info.common_name, "it's/m1");
+        assert_eq!(info.names, ["db1", "10.0.0.1"]);
+        assert_eq!(fs::read_dir(dir.path().join("pki")).unwrap().count(), 2, "only the CA stays");
+    }
+}

@@ -1,0 +1,183 @@
+//! OpenSSL creates the inputs and verifies the results.
+
+use super::*;
+use quorate_domain::Timestamp;
+use secrecy::ExposeSecret;
+use std::{fs, process::Command};
+
+const DAY: i64 = 86_400_000;
+const P256: &str = "ecparam -genkey -name prime256v1";
+const CA: &str = "-addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign";
+const MEMBER: &str = "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.0.0.1,DNS:*.example.com";
+
+struct Files(tempfile::TempDir);
+
+impl Files {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn openssl(&self, arguments: &str) -> String {
+        let mut command = Command::new("openssl");
+        let output = command.args(arguments.split_whitespace()).current_dir(&self.0).output().unwrap();
+        assert!(output.status.success(), "{arguments}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.0.path().join(name), text).unwrap();
+    }
+
+    /// Creates `NAME.key` and `NAME.pem` for 30 days, and returns the certificate and the key.
+    fn create(&self, name: &str, generate: &str, options: &str) -> (String, String) {
+        let key = self.openssl(generate);
+        self.write(&format!("{name}.key"), &key);
+        self.write("empty.cnf", "");
+        let subject = format!("/DC=com/DC=example/OU=a/OU=b/CN={name}");
+        let request = format!("req -config empty.cnf -x509 -days 30 -key {name}.key -subj {subject} {options}");
+        let certificate = self.openssl(&request);
+        self.write(&format!("{name}.pem"), &certificate);
+        (certificate, key)
+    }
+
+    fn signed(&self, name: &str, by: &str, options: &str) -> (String, String) {
+        self.create(name, P256, &format!("-CA {by}.pem -CAkey {by}.key {options}"))
+    }
+
+    fn verify(&self, root: &str, pair: &KeyPair, options: &str) {
+        self.write("leaf.pem", &pair.certificate);
+        self.openssl(&format!("verify -x509_strict -CAfile {root}.pem -untrusted leaf.pem {options} leaf.pem"));
+    }
+}
+
+/// A minute after OpenSSL created `pem`.
+fn soon(pem: &str) -> Timestamp {
+    inspect(pem).unwrap().not_before.plus_millis(60_000)
+}
+
+fn refusal(certificate: &str, key: &str, now: Timestamp) -> PkiError {
+    Authority::import(certificate, key, now).err().expect("refused")
+}
+
+#[test]
+fn every_common_key_format_issues_certificates_that_openssl_accepts() {
+    let files = Files::new();
+    for (generate, label) in [
+        ("genrsa -traditional 2048", "BEGIN RSA PRIVATE"),
+        ("genrsa 2048", "BEGIN PRIVATE"),
+        (P256, "BEGIN EC PRIVATE"),
+        ("ecparam -genkey -noout -name secp384r1", "BEGIN EC PRIVATE"),
+        ("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256", "BEGIN PRIVATE"),
+        ("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-384", "BEGIN PRIVATE"),
+    ] {
+        let (certificate, key) = files.create("ca", generate, CA);
+        assert!(key.contains(label), "{generate}");
+        let now = soon(&certificate);
+        let stored = Authority::import(&certificate.replace('\n', "\r\n"), &key, now).unwrap().pair().clone();
+        let ca = Authority::import(&stored.certificate, stored.key.expose_secret(), now).unwrap();
+        let member = ca.issue_member("m1", &["db1".into(), "10.0.0.1".into(), "fd00::1".into()], now).unwrap();
+        files.verify("ca", &member, "-purpose sslserver -verify_ip 10.0.0.1 -verify_hostname db1");
+        files.verify("ca", &member, "-purpose sslclient");
+        files.verify("ca", &ca.issue_client("app", "", now).unwrap(), "-purpose sslclient");
+        let (info, ca_info) = (inspect(&member.certificate).unwrap(), inspect(&certificate).unwrap());
+        assert_eq!((&info.issuer, info.not_after), (&ca_info.subject, ca_info.not_after));
+        assert_eq!(info.names, ["db1", "10.0.0.1", "fd00::1"]);
+        assert!(info.issued_by_console && !ca_info.issued_by_console);
+    }
+}
+
+#[test]
+fn an_intermediate_is_accepted_in_any_order_and_travels_with_its_certificates() {
+    let files = Files::new();
+    let (root, _) = files.create("root", P256, CA);
+    let (other, _) = files.create("other", P256, CA);
+    let (middle, key) = files.signed("middle", "root", CA);
+    let now = soon(&middle);
+    let ca = Authority::import(&format!("{root}{middle}{root}"), &key, now).unwrap();
+    assert_eq!(ca.pair().certificate, format!("{middle}{root}"));
+    let member = ca.issue_member("m1", &["db1".into()], now).unwrap();
+    assert!(member.certificate.ends_with(&middle));
+    files.verify("root", &member, "");
+    assert!(trusts(&root, &member.certificate, now) && trusts(&middle, &ca.pair().certificate, now));
+    assert!(!trusts(&other, &format!("{middle}{other}"), now), "an unrelated certificate is not part of the chain");
+    assert!(!trusts(&root, &middle, now.plus_millis(31 * DAY)));
+    assert!(refusal(&format!("{middle}{other}"), &key, now).message.starts_with("broken chain"));
+}
+
+#[test]
+fn an_unsuitable_ca_is_refused_with_the_reason() {
+    let files = Files::new();
+    let (certificate, key) = files.create("ca", P256, CA);
+    let now = soon(&certificate);
+    let encrypted = files.openssl("pkey -in ca.key -aes128 -passout pass:example");
+    for (key, reason) in [
+        (files.openssl(P256), "does not match"),
+        (encrypted, "is encrypted"),
+        (files.openssl("genrsa 1024"), "unsupported"),
+        (certificate.clone(), "expected a PEM private key"),
+    ] {
+        let error = refusal(&certificate, &key, now);
+        assert!(error.field == "key" && error.message.contains(reason), "{error}");
+    }
+    assert!(refusal(&key, &key, now).message.contains("expected a PEM certificate"));
+    assert!(refusal(&certificate, &key, now.plus_millis(31 * DAY)).message.contains("expired at"));
+    assert!(refusal(&certificate, &key, now.plus_millis(-DAY)).message.contains("not valid before"));
+    for (options, reason) in [
+        (MEMBER, "CA:TRUE"),
+        ("-addext basicConstraints=CA:TRUE -addext keyUsage=digitalSignature", "keyCertSign"),
+        ("-addext basicConstraints=CA:TRUE -addext extendedKeyUsage=serverAuth", "clientAuth"),
+    ] {
+        let (certificate, key) = files.create("bad", P256, options);
+        assert!(refusal(&certificate, &key, now).message.contains(reason), "{options}");
+    }
+}
+
+#[test]
+fn name_constraints_are_enforced_when_issuing() {
+    let files = Files::new();
+    let options = format!("{CA} -addext nameConstraints=permitted;DNS:example.com,permitted;IP:10.0.0.0/255.0.0.0");
+    let (certificate, key) = files.create("ca", P256, &options);
+    let now = soon(&certificate);
+    let ca = Authority::import(&certificate, &key, now).unwrap();
+    assert!(ca.issue_member("m1", &["db1.example.com".into()], now).is_ok());
+    assert!(ca.issue_member("m1", &["db1.example.org".into()], now).is_err());
+    files.verify("ca", &ca.issue_client("app", "", now).unwrap(), "-purpose sslclient");
+}
+
+#[test]
+fn a_member_certificate_needs_a_trusted_chain_names_and_both_usages() {
+    let files = Files::new();
+    let (root, _) = files.create("root", P256, CA);
+    let (middle, _) = files.signed("middle", "root", CA);
+    let now = soon(&middle);
+    let check = |options: &str, chain: &str| {
+        let (certificate, key) = files.signed("m1", "middle", options);
+        KeyPair::of_member(&format!("{certificate}{chain}"), &key, Some(&root), now)
+    };
+    let info = inspect(&check(MEMBER, &middle).unwrap().certificate).unwrap();
+    let covered = ["10.0.0.1", "DB1.example.com", "10.0.0.2", "a.b.example.com"].map(|name| covers(&info, name));
+    assert_eq!(covered, [true, true, false, false]);
+    assert!(check(MEMBER, "").unwrap_err().message.contains("does not chain"));
+    for (options, reason) in [
+        ("-addext basicConstraints=CA:FALSE".to_owned(), "subjectAltName"),
+        (MEMBER.replace("FALSE", "TRUE"), "CA:FALSE"),
+        (format!("{MEMBER} -addext extendedKeyUsage=serverAuth"), "clientAuth"),
+        (format!("{MEMBER} -addext keyUsage=keyEncipherment"), "digitalSignature"),
+    ] {
+        assert!(check(&options, &middle).unwrap_err().message.contains(reason), "{options}");
+    }
+}
+
+#[test]
+fn a_generated_ca_lasts_ten_years_and_its_certificates_one() {
+    let now = Timestamp(1_800_000_000_000);
+    let ca = Authority::generate("demo", now).unwrap();
+    assert_eq!(inspect(&ca.pair().certificate).unwrap().not_after, now.plus_millis(3653 * DAY));
+    let [anonymous, named] =
+        ["", "alice"].map(|user| inspect(&ca.issue_client("app", user, now).unwrap().certificate).unwrap());
+    assert_eq!((anonymous.subject.as_str(), named.common_name.as_str()), ("O=Quorate, OU=app", "alice"));
+    assert!(named.not_before < now && named.not_after == now.plus_millis(365 * DAY));
+    let files = Files::new();
+    files.write("ca.pem", &ca.pair().certificate);
+    files.verify("ca", &ca.issue_member("m1", &["db1".into()], now).unwrap(), "-attime 1800000000");
+}

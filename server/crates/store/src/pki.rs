@@ -1,0 +1,186 @@
+//! A cluster's CAs and uploaded member certificates. Their private keys are encrypted.
+
+use crate::{
+    Result, Store, StoreError, Tx,
+    cells::{self, Cells},
+    seal::Place,
+    secrets::sealed,
+    tx::{Db, Query},
+};
+use quorate_domain::{
+    ClusterId, OperationId, SecretId,
+    cluster::{ClusterRecord, Scheme},
+    pki::CaSlot,
+};
+use secrecy::SecretString;
+
+pub(crate) const PURPOSE: &str = "private key of a certificate";
+const MEMBER: &str = "member:";
+const READING: &str = "reading certificates";
+
+/// Identifies a certificate within its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CertificateName {
+    /// A CA.
+    Ca(CaSlot),
+    /// The uploaded certificate of this member.
+    Member(String),
+}
+
+impl CertificateName {
+    fn text(&self) -> String {
+        match self {
+            Self::Ca(slot) => slot.as_str().to_owned(),
+            Self::Member(member) => format!("{MEMBER}{member}"),
+        }
+    }
+
+    fn parse(text: &str) -> Self {
+        match text.strip_prefix(MEMBER) {
+            Some(member) => Self::Member(member.to_owned()),
+            None if text == CaSlot::Next.as_str() => Self::Ca(CaSlot::Next),
+            None => Self::Ca(CaSlot::Current),
+        }
+    }
+}
+
+/// The row that an encrypted key is bound to.
+pub(crate) fn row_of(cluster: &str, name: &str) -> String {
+    format!("{cluster}/{name}")
+}
+
+fn place(row: &str) -> Place<'_> {
+    Place { table: "cluster_certificates", row, purpose: PURPOSE }
+}
+
+fn select(cluster: &ClusterId, name: &CertificateName) -> (Query, String) {
+    let query =
+        sqlx::query("SELECT certificate, key_id, sealed FROM cluster_certificates WHERE cluster = ? AND name = ?");
+    (query.bind(cluster.as_str()).bind(name.text()), row_of(cluster.as_str(), &name.text()))
+}
+
+impl Store {
+    /// The certificates of a cluster in PEM, without their keys.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn certificates(&self, cluster: &ClusterId) -> Result<Vec<(CertificateName, String)>> {
+        let query = sqlx::query("SELECT name, certificate FROM cluster_certificates WHERE cluster = ?");
+        let rows = self.reader().all(query.bind(cluster.as_str()), READING).await?;
+        rows.iter()
+            .map(|row| Ok((CertificateName::parse(&row.cell::<String>("name")?), row.cell("certificate")?)))
+            .collect()
+    }
+
+    /// A certificate with its decrypted key.
+    ///
+    /// # Errors
+    /// `Unseal`, `KeyWrong`.
+    pub async fn certificate_with_key(
+        &self,
+        cluster: &ClusterId,
+        name: &CertificateName,
+    ) -> Result<Option<(String, SecretString)>> {
+        let (query, bound_to) = select(cluster, name);
+        let Some(row) = self.reader().optional(query, READING).await? else { return Ok(None) };
+        Ok(Some((row.cell("certificate")?, self.unseal(place(&bound_to), &sealed(&row)?)?)))
+    }
+
+    /// Whether a cluster's certificates are renewed automatically. True for a cluster that is not registered yet.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn auto_renew(&self, cluster: &ClusterId) -> Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM clusters WHERE id = ? AND NOT auto_renew").bind(cluster.as_str());
+        Ok(self.reader().optional(query, READING).await?.is_none())
+    }
+}
+
+impl Tx {
+    /// A certificate with its decrypted key, as this transaction sees it.
+    ///
+    /// # Errors
+    /// `Unseal`, `KeyWrong`.
+    pub async fn certificate_with_key(
+        &mut self,
+        cluster: &ClusterId,
+        name: &CertificateName,
+    ) -> Result<Option<(String, SecretString)>> {
+        let (query, bound_to) = select(cluster, name);
+        let Some(row) = self.optional(query, READING).await? else { return Ok(None) };
+        Ok(Some((row.cell("certificate")?, self.unseal(place(&bound_to), &sealed(&row)?)?)))
+    }
+
+    /// Stores or replaces a certificate with its key.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn put_certificate(
+        &mut self,
+        cluster: &ClusterId,
+        name: &CertificateName,
+        certificate: &str,
+        key: &SecretString,
+    ) -> Result<()> {
+        let key = self.seal(place(&row_of(cluster.as_str(), &name.text())), key)?;
+        let query = sqlx::query(
+            "INSERT OR REPLACE INTO cluster_certificates (cluster, name, certificate, key_id, sealed)
+             VALUES (?, ?, ?, ?, ?)",
+        );
+        let query = query.bind(cluster.as_str()).bind(name.text()).bind(certificate).bind(key.key_id).bind(key.bytes);
+        self.execute(query, "saving a certificate").await.map(drop)
+    }
+
+    /// Deletes a certificate with its key. Returns whether it existed.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn delete_certificate(&mut self, cluster: &ClusterId, name: &CertificateName) -> Result<bool> {
+        let query = sqlx::query("DELETE FROM cluster_certificates WHERE cluster = ? AND name = ?");
+        Ok(self.execute(query.bind(cluster.as_str()).bind(name.text()), "deleting a certificate").await? > 0)
+    }
+
+    /// Deletes all certificates and keys of a cluster.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn delete_certificates(&mut self, cluster: &ClusterId) -> Result<()> {
+        let query = sqlx::query("DELETE FROM cluster_certificates WHERE cluster = ?").bind(cluster.as_str());
+        self.execute(query, "deleting certificates").await.map(drop)
+    }
+
+    /// Switches automatic renewal on or off.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn set_auto_renew(&mut self, cluster: &ClusterId, enabled: bool) -> Result<()> {
+        let query = sqlx::query("UPDATE clusters SET auto_renew = ? WHERE id = ?").bind(enabled).bind(cluster.as_str());
+        self.change(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
+    }
+
+    /// Sets the scheme and the credentials of a cluster. `None` keeps the current value.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn set_cluster_tls(
+        &mut self,
+        cluster: &ClusterId,
+        scheme: Option<Scheme>,
+        access: Option<&SecretId>,
+    ) -> Result<()> {
+        let query =
+            sqlx::query("UPDATE clusters SET scheme = coalesce(?, scheme), access = coalesce(?, access) WHERE id = ?")
+                .bind(scheme.map(|scheme| cells::word("scheme", &scheme)).transpose()?)
+                .bind(access.map(SecretId::as_str))
+                .bind(cluster.as_str());
+        self.change(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
+    }
+
+    /// The unfinished operation on a cluster.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn unfinished_operation_on(&mut self, cluster: &ClusterRecord) -> Result<Option<OperationId>> {
+        self.claim_of_cluster(Some(&cluster.id), &cluster.name).await
+    }
+}
