@@ -6,6 +6,7 @@ pub mod problem;
 
 mod approvals;
 mod audit;
+mod certificates;
 mod clusters;
 mod connection;
 mod console;
@@ -116,6 +117,11 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(clusters::list_cluster_survivors))
         .routes(routes!(clusters::list_cluster_journals))
         .routes(routes!(clusters::list_cluster_patroni_scopes))
+        .routes(routes!(certificates::get_cluster_ca, certificates::import_cluster_ca))
+        .routes(routes!(certificates::upload_member_certificate, certificates::delete_member_certificate))
+        .routes(routes!(certificates::issue_client_certificate))
+        .routes(routes!(certificates::list_cluster_certificates))
+        .routes(routes!(certificates::set_certificate_auto_renew))
         .routes(routes!(etcd_users::get_etcd_auth))
         .routes(routes!(etcd_users::put_etcd_user, etcd_users::delete_etcd_user))
         .routes(routes!(etcd_users::put_etcd_role, etcd_users::delete_etcd_role))

@@ -27,6 +27,7 @@ fn table() -> Vec<Row> {
     let install = json!({"kind": "install_cluster", "params": {"name": "x", "members": []}});
     let mut start = install.clone();
     start["digest"] = json!("none");
+    let pair = json!({"certificate": "", "key": ""});
     let vault = json!({"name": "", "place": {"kind": "local", "directory": "nowhere"}});
     let schedule =
         json!({"vault": "v-none", "cron": "0 0 * * *", "time_zone": "UTC", "retention": {}, "enabled": true});
@@ -94,6 +95,13 @@ fn table() -> Vec<Row> {
         row("delete_etcd_user", M::DELETE, "/clusters/c-none/etcd-users/x", R::Admin, None),
         row("put_etcd_role", M::PUT, "/clusters/c-none/etcd-roles/x", R::Admin, Some(json!({"permissions": []}))),
         row("delete_etcd_role", M::DELETE, "/clusters/c-none/etcd-roles/x", R::Admin, None),
+        row("get_cluster_ca", M::GET, "/clusters/c-none/ca", R::Viewer, None),
+        row("import_cluster_ca", M::PUT, "/clusters/c-none/ca", R::Admin, Some(pair.clone())),
+        row("upload_member_certificate", M::PUT, "/clusters/c-none/member-certificates/m1", R::Admin, Some(pair)),
+        row("delete_member_certificate", M::DELETE, "/clusters/c-none/member-certificates/m1", R::Admin, None),
+        row("issue_client_certificate", M::POST, "/clusters/c-none/client-certificates", R::Admin, Some(json!({"name": "x"}))),
+        row("list_cluster_certificates", M::GET, "/clusters/c-none/certificates", R::Viewer, None),
+        row("set_certificate_auto_renew", M::PUT, "/clusters/c-none/auto-renew", R::Admin, Some(json!({"enabled": true}))),
         row("list_backups", M::GET, "/backups", R::Viewer, None),
         row("get_cluster_backups", M::GET, "/clusters/c-none/backups", R::Viewer, None),
         row("take_snapshot", M::POST, "/clusters/c-none/snapshots", R::Operator, Some(json!({}))),
@@ -298,6 +306,7 @@ fn the_table_is_complete() {
             "sc-none" => "{schedule}",
             "se-none" => "{session}",
             "7d" => "{lease}",
+            "m1" => "{member}",
             part if part.ends_with("-none") => "{id}",
             part => part,
         };

@@ -6,6 +6,7 @@ mod fleet;
 mod journals;
 mod maintenance;
 mod units;
+mod update_access;
 
 use crate::{
     clusters::units::units,

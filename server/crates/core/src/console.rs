@@ -21,6 +21,7 @@ use crate::{
     keys::{Keys, Opened},
     live::Live,
     operations::Operations,
+    pki::Pki,
 };
 use quorate_keys::Budget;
 use quorate_remote::HostPool;
@@ -40,6 +41,8 @@ pub struct Console {
     pub hosts: Hosts,
     /// Clusters and their status.
     pub clusters: Clusters,
+    /// CAs and certificates.
+    pub pki: Pki,
     /// Snapshots, backup storage, drills and console backups.
     pub backups: Backups,
     /// Keys.
@@ -70,11 +73,12 @@ impl Console {
         let auth = Auth::new(&context, (&audit, &opened_ids));
         let hosts = Hosts::new(&context, (&audit,));
         let clusters = Clusters::new(&context, (&hosts,));
+        let pki = Pki::new(&context, (&auth, &hosts, &clusters));
         let backups = Backups::new(&context, (&audit, &hosts, &clusters));
         let keys = Keys::new(&context, (&audit, &auth, &clusters, &backups, &opened, &budget));
-        let operations = Operations::new(&context, (&audit, &auth, &hosts, &clusters, &backups, &keys));
+        let operations = Operations::new(&context, (&audit, &auth, &hosts, &clusters, &pki, &backups, &keys));
         let (jobs, standing) = (Jobs::new(context.clone()), Arc::default());
-        Self { audit, auth, hosts, clusters, backups, keys, operations, jobs, standing, context }
+        Self { audit, auth, hosts, clusters, pki, backups, keys, operations, jobs, standing, context }
     }
 
     /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Once per process.

@@ -1,7 +1,7 @@
 //! The service layer behind the pages, the API and the command line. Every user action needs a [`Permit`].
 //!
-//! [`Console`] holds seven areas. Each owns its state and uses only the areas before it: [`audit`], [`auth`], [`hosts`],
-//! [`clusters`], [`backups`], [`keys`], [`operations`]. The other modules are shared and use no area.
+//! [`Console`] holds eight areas. Each owns its state and uses only the areas before it: [`audit`], [`auth`], [`hosts`],
+//! [`clusters`], [`pki`], [`backups`], [`keys`], [`operations`]. The other modules are shared and use no area.
 
 pub mod actor;
 pub mod audit;
@@ -19,6 +19,7 @@ pub mod keys;
 pub mod live;
 pub mod operations;
 pub mod permit;
+pub mod pki;
 mod random;
 #[cfg(test)]
 mod testing;

@@ -164,6 +164,12 @@ impl Live {
         self.refresh(&id);
     }
 
+    /// Makes the poller open new connections, with the cluster's latest record and credentials.
+    pub fn reconnect(&self, cluster: &ClusterId) {
+        self.change(cluster, |inputs| inputs.reconnects += 1);
+        self.refresh(cluster);
+    }
+
     /// Names the unfinished operation on a cluster; shown at once.
     pub fn set_operation(&self, cluster: &ClusterId, operation: Option<OperationId>) {
         self.change(cluster, |inputs| inputs.operation = operation);

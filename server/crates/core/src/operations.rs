@@ -2,6 +2,7 @@
 //! audit record.
 
 pub mod approvals;
+mod certificate_store;
 mod clusters;
 mod connection;
 mod host_tasks;
@@ -19,6 +20,7 @@ use crate::{
     context::{area, start_once, started},
     hosts::Hosts,
     keys::Keys,
+    pki::Pki,
 };
 use quorate_operations::{Engine, Planner};
 use reach::named_cluster;
@@ -68,7 +70,7 @@ impl From<OperationError> for CoreError {
 
 area! {
     /// Plans, operations and approvals.
-    Operations { audit: Audit, auth: Auth, hosts: Hosts, clusters: Clusters, backups: Backups, keys: Keys }
+    Operations { audit: Audit, auth: Auth, hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, keys: Keys }
     state { engine: OnceLock<Engine>, host_task_pauses: host_tasks::Pauses }
 }
 

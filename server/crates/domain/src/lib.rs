@@ -34,6 +34,7 @@ pub mod oidc;
 pub mod operation;
 pub mod packages;
 pub mod patroni;
+pub mod pki;
 pub mod plan;
 pub mod preflight;
 pub mod problem;

@@ -21,6 +21,7 @@ mod members;
 mod membership;
 mod patroni;
 mod permissions;
+mod served;
 mod snapshot;
 mod status;
 pub mod stride;

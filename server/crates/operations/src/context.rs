@@ -1,6 +1,7 @@
 //! What the engine is given by `core`: hosts to reach, somebody to tell, a place to put a new cluster. Invariant: the
 //! engine never reads users, sessions or secrets by itself.
 
+use crate::certificates::CertificateStore;
 use crate::effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork};
 use async_trait::async_trait;
 use quorate_domain::{
@@ -10,6 +11,7 @@ use quorate_domain::{
     host_task::HostTask,
     keys::Key,
     operation::{LogEntry, OutputLine, Progress},
+    pki::ClusterPki,
     snapshots::{Content, Snapshot},
     wide::Wide,
 };
@@ -74,6 +76,19 @@ pub trait Inventory: Send + Sync {
     /// # Errors
     /// The store failed.
     async fn store_login(&self, id: &SecretId, user: &str, password: SecretString) -> Result<(), String>;
+
+    /// The public parts of a cluster's CAs and certificates.
+    ///
+    /// # Errors
+    /// The store failed.
+    async fn pki(&self, _cluster: &ClusterId) -> Result<ClusterPki, String> {
+        Ok(ClusterPki::default())
+    }
+
+    /// The keys that certificate effects need.
+    fn certificate_store(&self) -> Option<&dyn CertificateStore> {
+        None
+    }
 
     /// A host offered another key than the pinned one: a person has to decide before anything is sent to it again.
     fn key_changed(&self, host: &HostId);

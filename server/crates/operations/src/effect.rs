@@ -6,6 +6,7 @@ mod cluster_update;
 mod host_task;
 mod keys;
 mod member;
+mod pki;
 mod snapshot;
 mod ssh_key;
 
@@ -16,6 +17,7 @@ pub(crate) use keys::below;
 pub use keys::{FileOf, KeysCall};
 pub(crate) use member::LEARNER_PROMOTED;
 pub use member::{MemberCall, MemberRef};
+pub use pki::{Issuer, PkiWork};
 pub use snapshot::{SnapshotRef, SnapshotWork};
 pub use ssh_key::{SshKeyWork, WhichKey};
 
@@ -285,6 +287,8 @@ pub enum Effect {
     Snapshot(SnapshotWork),
     /// The console's own SSH key is changed for another.
     SshKey(SshKeyWork),
+    /// Work with CAs and certificates.
+    Pki(PkiWork),
     /// Updates the cluster in the console's inventory. Plans stored by release 0.1.0 have one effect for each property.
     #[serde(alias = "record_members", alias = "record_quota", alias = "record_token")]
     UpdateCluster(ClusterUpdate),

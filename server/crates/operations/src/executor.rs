@@ -24,6 +24,7 @@ mod failure;
 mod jobs;
 mod key_calls;
 mod member_calls;
+mod pki_calls;
 mod printed;
 mod served;
 mod snapshot_calls;
@@ -230,6 +231,7 @@ impl StepExecutor {
             Effect::Keys { cluster, call } => self.keys_call(place, cluster, call).await,
             Effect::Auth { cluster, call } => self.auth_call(place, cluster, call).await,
             Effect::Snapshot(work) => self.snapshot_work(place, work).await,
+            Effect::Pki(work) => self.pki_work(place, work).await,
             Effect::SshKey(work) => {
                 let host = if let Place::Host { id, .. } = place { Some(id) } else { None };
                 let done = self.planner.inventory.ssh_key_work(&self.task.operation, host, *work).await;

@@ -6,6 +6,7 @@
 
 mod bulk;
 mod capabilities;
+pub mod certificates;
 pub mod config;
 pub mod context;
 mod discover;

@@ -102,6 +102,10 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::Auth { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::SshKey(work) => EffectView::Record { what: work.words(&host) },
+        Effect::Pki(work) if matches!(lane.place, Place::Host { .. }) => {
+            EffectView::Run { host, command: format!("# {}", work.summary()), unless }
+        }
+        Effect::Pki(work) => EffectView::Record { what: work.summary() },
         Effect::UpdateCluster(update) => EffectView::Record { what: update.summary() },
         Effect::LeaveHostTask(part) => EffectView::Record {
             what: format!(

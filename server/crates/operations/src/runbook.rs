@@ -19,6 +19,7 @@ mod auth;
 mod etcdctl;
 mod left;
 mod members;
+mod pki;
 mod snapshots;
 
 pub use left::left;
@@ -35,6 +36,7 @@ pub fn rest(plan: &Plan, progress: &Progress) -> String {
     let left = &plan.steps[from..];
     let mut out = head(plan);
     out.push_str(&so_far(progress, from));
+    out.push_str(&pki::preamble(plan));
     out.push_str(&etcdctl::preamble(plan, left));
     for (at, step) in plan.steps.iter().enumerate() {
         let title = format!("{} of {of}: {}", at + 1, step.title);
@@ -120,6 +122,7 @@ fn lane_script(plan: &Plan, lane: &Lane) -> String {
         // Work on keys, and in the console, needs no host.
         let said = lane.actions.iter().filter_map(|action| match &action.effect {
             Effect::Keys { cluster, call } => Some(format!("{}\n", by_hand(cluster, call))),
+            Effect::Pki(work) => Some(format!("{}\n", pki::script(work, None))),
             Effect::SshKey(work) => Some(format!("{}\n", by_console(*work, lane.place.name()))),
             _ => None,
         });
@@ -202,6 +205,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Keys { cluster, call } => by_hand(cluster, call),
         Effect::Auth { cluster, call } => auth::call(login, cluster, call),
         Effect::Snapshot(work) => snapshots::work(logins, login, work),
+        Effect::Pki(work) => pki::script(work, Some(login)),
         Effect::SshKey(work) => by_console(*work, &login.destination),
         // A command, because a lane of nothing else must not be empty.
         Effect::UpdateCluster(_) => ": # nothing to do on the hosts; the console updates its inventory".to_owned(),

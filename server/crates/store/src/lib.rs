@@ -29,6 +29,7 @@ mod key_files;
 mod key_rules;
 mod key_undo;
 mod operations;
+mod pki;
 mod prune;
 mod restore;
 mod revision_marks;
@@ -67,6 +68,7 @@ pub use operations::{
     NewOperation, OperationRow,
     output::{LINE_MAX, NewOutput, STEP_OUTPUT_MAX},
 };
+pub use pki::CertificateName;
 pub use prune::{EVENT_DAYS, OUTPUT_DAYS, Pruned};
 pub use restore::{Replaced, Staged};
 pub use revision_marks::{DENSE_MARK_DAYS, MARK_DAYS};

@@ -56,6 +56,8 @@ pub(super) struct Inputs {
     pub operation: Option<OperationId>,
     pub notes: ClusterNotes,
     pub unfenced: Vec<String>,
+    /// How often new connections were requested.
+    pub reconnects: u64,
 }
 
 /// A request to poll before the next tick.
@@ -76,6 +78,7 @@ pub(super) struct Poller {
     watched: bool,
     lines: Vec<Line>,
     next_line: u64,
+    reconnects: u64,
     asks: JoinSet<Reply>,
     list: ListState,
     previous: Option<Arc<ClusterView>>,
@@ -148,6 +151,7 @@ impl Poller {
             watched: false,
             lines: Vec::new(),
             next_line: 0,
+            reconnects: 0,
             asks: JoinSet::new(),
             list: ListState::default(),
             telling: previous.clone(),
@@ -402,6 +406,11 @@ impl Poller {
                 self.list = ListState { doubted: true, ..ListState::default() };
             } else {
                 self.follow_record();
+            }
+        }
+        if std::mem::replace(&mut self.reconnects, inputs.reconnects) != inputs.reconnects {
+            for line in &mut self.lines {
+                line.link = Arc::new(Link::new(address(&line.seat.known), self.record.clone(), self.endpoints.clone()));
             }
         }
         let seats: Vec<Seat> =

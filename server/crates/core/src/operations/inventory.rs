@@ -14,12 +14,14 @@ use quorate_domain::{
     keys::{Key, KeyFile},
     live::LiveMessage,
     operation::{LogEntry, OperationSummary, OutputLine, Progress, StepState},
+    pki::ClusterPki,
     snapshots::{Content, Snapshot, SnapshotState},
     wide::Wide,
 };
 use quorate_etcd::{Access, content};
 use quorate_operations::{
     EngineEvents, Inventory,
+    certificates::CertificateStore,
     effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork},
 };
 use quorate_remote::Target;
@@ -79,6 +81,14 @@ impl Inventory for ConsoleInventory {
         self.0.clusters.access(id).await
     }
 
+    async fn pki(&self, cluster: &ClusterId) -> Result<ClusterPki, String> {
+        self.0.pki.stored(cluster).await.map_err(words)
+    }
+
+    fn certificate_store(&self) -> Option<&dyn CertificateStore> {
+        Some(&self.0)
+    }
+
     fn key_changed(&self, host: &HostId) {
         self.0.hosts.look_again(host);
     }
@@ -121,7 +131,7 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
-        let ClusterUpdate { members, quota, token } = update;
+        let ClusterUpdate { members, quota, token, scheme, access } = update;
         let (store, live) = (&self.0.store, self.0.live().map_err(words)?);
         let current = async || {
             store.cluster(id).await.map_err(words)?.ok_or_else(|| format!("Cluster {id} is not in the inventory"))
@@ -132,6 +142,7 @@ impl Inventory for ConsoleInventory {
             tx.set_cluster_members(id, members).await.map_err(words)?;
         }
         tx.update_cluster(id, *quota, token.as_deref()).await.map_err(words)?;
+        tx.set_cluster_tls(id, *scheme, access.as_ref()).await.map_err(words)?;
         if token.is_some() {
             // A new token means restored data, which the key index would notice only at its next reconnection.
             self.0.keys.forget(id);
@@ -140,6 +151,10 @@ impl Inventory for ConsoleInventory {
         let record = current().await?;
         self.0.clusters.look_at_units_soon(&record);
         live.set_record(record);
+        if access.is_some() {
+            live.reconnect(id);
+            self.0.keys.forget(id);
+        }
         Ok(())
     }
 

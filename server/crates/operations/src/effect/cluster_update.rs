@@ -1,7 +1,11 @@
 //! A change to a cluster's record in the inventory.
 
 use super::{Action, Effect};
-use quorate_domain::{cluster::ClusterMemberRecord, wide::Wide};
+use quorate_domain::{
+    SecretId,
+    cluster::{ClusterMemberRecord, Scheme},
+    wide::Wide,
+};
 use serde::{Deserialize, Serialize};
 
 /// The properties to replace; the others keep their values.
@@ -16,6 +20,12 @@ pub struct ClusterUpdate {
     /// `initial-cluster-token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+    /// The scheme of the client URLs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheme: Option<Scheme>,
+    /// The console's credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<SecretId>,
 }
 
 impl ClusterUpdate {
@@ -42,6 +52,8 @@ impl ClusterUpdate {
             self.members.as_ref().map(|members| format!("members {}", names(members))),
             self.quota.map(|quota| format!("quota {} bytes", quota.0)),
             self.token.as_ref().map(|token| format!("token {token}")),
+            self.scheme.map(|scheme| if scheme == Scheme::Https { "TLS on" } else { "TLS off" }.to_owned()),
+            self.access.as_ref().map(|access| format!("credentials {access}")),
         ];
         format!("update the inventory: {}", changes.into_iter().flatten().collect::<Vec<_>>().join("; "))
     }

@@ -94,7 +94,7 @@ impl Inventory for Known {
         Ok(locked(&self.cluster).clone())
     }
     async fn update_cluster(&self, _id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
-        let ClusterUpdate { members, quota, token } = update.clone();
+        let ClusterUpdate { members, quota, token, .. } = update.clone();
         let mut cluster = locked(&self.cluster);
         let record = cluster.as_mut().ok_or("no cluster")?;
         record.members = members.unwrap_or_else(|| record.members.clone());
