@@ -37,6 +37,7 @@ mod rotate_ssh_key;
 mod secrets;
 mod secured;
 mod soak;
+mod soak_drift;
 mod ssh_keys;
 mod trust;
 mod undo;

@@ -7,6 +7,7 @@ mod lab {
     mod restore;
     mod runbook;
     mod soak;
+    mod soak_config;
     mod undo;
     mod world;
 }
