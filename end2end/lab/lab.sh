@@ -37,6 +37,7 @@ usage: lab.sh COMMAND                      (I, J: host numbers 1..$MAX; host I i
   slow I MS [LOSS%]  add MS milliseconds of latency in each direction, and optional packet loss
   slowdisk I IOPS    limit write operations per second (0: no limit)
   ports I N          also accept SSH logins on N ports starting at 3001, to simulate N hosts
+  install I PKG..    install Debian packages on host I; the first use downloads and caches them
   heal I             undo partition, unplug and slow for host I
   env                print the addresses, key, user names and mirror URL as shell variables
 environment: LAB_DIR (default /var/lib/quorate-lab), LAB_OWNER, LAB_MIRROR_PORT, LAB_ARCHIVE (a Debian archive, if apt has no bookworm)
@@ -92,7 +93,7 @@ up() {
 cmd=${1:-help}; [[ $# = 0 ]] || shift
 case $cmd in
   up|setup|check) preconditions ;;
-  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|ports|pause|resume|status|exec)
+  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|ports|install|pause|resume|status|exec)
     [[ $(id -u) = 0 ]] || die "'$cmd' needs root, but the user is $(id -un); run it with sudo" ;;
 esac
 case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow) mkdir -p "$LAB"; lock ;; esac
@@ -130,6 +131,7 @@ case $cmd in
   slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a delay in milliseconds"; slow "$1" "$2" "${3:-0}" 9>&- ;;
   slowdisk) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a number of writes per second"; slowdisk "$1" "$2" ;;
   ports) nums "${1:-}"; [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || die "expected a number of ports"; more_ports "$1" "$2" ;;
+  install) nums "${1:-}"; [[ $# -gt 1 ]] || die "missing package name"; install_packages "$@" ;;
   heal)
     nums "${1:-}"; heal "$1"
     ! running "$1" || ip link set "v$1" up ;;

@@ -121,15 +121,14 @@ test("a host tells what happened to it, live @soak", async ({ page, console: ser
   await labels.getByLabel("Labels").fill("rack=4a env=prod");
   await labels.getByRole("button", { name: "Save" }).click();
   await expect(page.getByRole("list", { name: "Labels" })).toHaveText("env=prodrack=4a");
-  await expect(history.getByRole("listitem").first()).toHaveText(/^Labels: env=prod, rack=4a by e2e-admin/);
+  await expect(history.getByRole("listitem").first()).toHaveText(/^Labels: env=prod, rack=4a · by e2e-admin/);
 
   const running = server.api.install("history", [host]);
   const operation = history.getByRole("link", { name: /^Install history/ });
   await expect(operation).toBeVisible();
   await expect(history.getByRole("listitem").first()).toContainText("Running");
   await running;
-  await expect(history.getByRole("listitem").first()).toContainText("Done");
-  await page.getByRole("button", { name: "Check now" }).click();
+  await expect(history.getByRole("listitem").filter({ hasText: "Install history" })).toContainText("· Done");
   await expect(history.getByRole("listitem").first()).toContainText("etcd 3.5.16 installed");
   await shotsWideAndNarrow(page, "host-history");
   await operation.click();

@@ -28,10 +28,10 @@ use quorate_domain::{
     host_list::HostList,
 };
 
-/// The parser's errors, with their line numbers.
+/// The parser's errors, one per line, with their line numbers.
 fn parse_errors(list: &HostList) -> Option<String> {
     let all: Vec<String> = list.errors.iter().map(|(n, why)| format!("Line {n}: {why}")).collect();
-    (!all.is_empty()).then(|| all.join(". "))
+    (!all.is_empty()).then(|| all.join("\n"))
 }
 
 /// The server's errors (`hosts.1.target`), with the numbers of the pasted lines.
@@ -49,7 +49,7 @@ fn server_errors(list: &HostList, problem: &Problem) -> Option<String> {
             None => f.message.clone(),
         })
         .collect();
-    (!all.is_empty()).then(|| all.join(". "))
+    (!all.is_empty()).then(|| all.join("\n"))
 }
 
 /// The page.
@@ -90,6 +90,8 @@ pub(crate) fn key_box(key: ConsoleKey) -> AnyView {
         </p>
         <CopyBox text=key.public_key what="Key"/>
         <p class="muted">"Fingerprint "<code>{key.fingerprint}</code></p>
+        <p class="muted">"For hosts that refuse Ed25519 keys, such as hosts in FIPS mode:"</p>
+        <CopyBox text=key.ecdsa_public_key what="ECDSA key"/>
     }
     .boxed()
 }
@@ -157,7 +159,7 @@ fn AddForm(choices: Choices) -> AnyView {
         })}
         <Select label="Root access" name="elevation" value=elevation options=options/>
         {move || asks.get().then(|| view! {
-            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="Used for all these hosts. Stored encrypted and never shown again."/>
+            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="The password that sudo asks the SSH user for, on all these hosts. Stored encrypted."/>
         })}
         {known.fields(task, 3, "Optional. Hosts with a matching key are trusted immediately. Verify the others manually.")}
     };

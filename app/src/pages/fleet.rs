@@ -234,7 +234,7 @@ fn attention_panel(needs: &[&Attention], silenced: bool) -> AnyView {
         .take(LINES_MAX)
         .map(|a| {
             let silent = a.silent.iter().map(|(name, since)| {
-                view! { <span class="attention-silent">{name.clone()}" unreachable for "{time::age(*since)}</span> }
+                view! { <span class="attention-silent">{name.clone()}" unreachable for "{time::elapsed(*since)}</span> }
                     .boxed()
             });
             let tone = |tone: &Tone| if silenced { Tone::Quiet } else { *tone };

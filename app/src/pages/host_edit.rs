@@ -73,6 +73,11 @@ fn edit_form(open: RwSignal<bool>, host: Memo<HostSummary>, choices: Memo<Choice
     let password = RwSignal::new(String::new());
     let jump = text(host.jump.as_ref().map(ToString::to_string));
     let key = text(host.key.as_ref().map(ToString::to_string));
+    let password_hint = if host.has_password {
+        "The password that sudo asks the SSH user for. Leave empty to keep the stored password."
+    } else {
+        "The password that sudo asks the SSH user for. Stored encrypted."
+    };
     let id = host.id;
     let keys = key_options(keys);
     let ways = way_options(ways.into_iter().filter(|(other, _)| *other != id).collect());
@@ -103,7 +108,7 @@ fn edit_form(open: RwSignal<bool>, host: Memo<HostSummary>, choices: Memo<Choice
         <Select label="SSH key" name="key" value=key options=keys error=task.field("key") hint="Manage keys in Settings, under SSH keys."/>
         <Select label="Root access" name="elevation" value=elevation options=elevation_options()/>
         {move || asks.get().then(|| view! {
-            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="Stored encrypted. Leave empty to keep the current password."/>
+            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint=password_hint/>
         })}
     };
     let buttons = view! {

@@ -110,17 +110,43 @@ root:lab-root" | chpasswd
   touch "$BASE.ok"
 }
 
+private_apt() { # private_apt DIR STATUS SUITE..: set the array o to options for an apt that keeps its state in DIR
+  local w=$1 status=$2; shift 2
+  mkdir -p "$w/lists/partial" "$w/cache/archives/partial" "$w/debs"
+  sources "$@" >"$w/sources.list"
+  o=(-qq -o "Dir::Etc::SourceList=$w/sources.list" -o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::Preferences=/dev/null
+    -o Dir::Etc::PreferencesParts=/dev/null -o "Dir::State::lists=$w/lists" -o "Dir::Cache=$w/cache" -o "Dir::State::status=$status"
+    -o Acquire::Languages=none -o APT::Sandbox::User=root -o Acquire::Check-Valid-Until=false -o Acquire::Check-Date=false
+    -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false)
+}
+
+install_packages() { # install_packages I PACKAGE..: for packages that are too large or too rarely needed for the base image
+  local i=$1 base debs o; shift
+  base=$(<"$HOSTS/$i/base")
+  debs=$CACHE/debs-$(echo "$base $*" | sha256sum | cut -c1-8)
+  (
+    flock 8
+    [[ ! -d $debs ]] || exit 0
+    say "fetching $*"
+    w=$(mktemp -d "$CACHE/apt.XXXXXX"); trap 'rm -rf "$w"' EXIT
+    private_apt "$w" "$base/var/lib/dpkg/status" "$SUITE" "$SUITE-updates"
+    apt-get "${o[@]}" update
+    apt-get "${o[@]}" -o Debug::NoLocking=true -o "Dir::State::extended_states=$w/auto" install --download-only --no-install-recommends "$@"
+    mv "$w"/cache/archives/*.deb "$w/debs/"
+    mv "$w/debs" "$debs"
+  ) 8>"$CACHE/debs.lock"
+  cp "$debs"/*.deb "$HOSTS/$i/root/var/cache/apt/archives/"
+  inside "$i" sh -c 'DEBIAN_FRONTEND=noninteractive apt-get -qq --no-install-recommends install /var/cache/apt/archives/*.deb'
+}
+
 make_mirror() { # etcd tarballs with upstream's names and layout: $MIRROR/vX.Y.Z/etcd-vX.Y.Z-linux-amd64.tar.gz; Debian's packages in $MIRROR/apt
   mirror_ready && return
   say "fetching etcd from Debian ($ETCD_SUITES)"
   local w arch; w=$(mktemp -d "${XDG_RUNTIME_DIR:-/dev/shm}/lab-apt.XXXXXX"); arch=$(dpkg --print-architecture)
-  mkdir -p "$w/lists/partial" "$w/cache/archives/partial" "$w/debs" "$CACHE/mirror/apt"
+  mkdir -p "$CACHE/mirror/apt"
+  local o
   # shellcheck disable=SC2086
-  sources $ETCD_SUITES >"$w/sources.list"
-  local o=(-qq -o "Dir::Etc::SourceList=$w/sources.list" -o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::Preferences=/dev/null
-    -o Dir::Etc::PreferencesParts=/dev/null -o "Dir::State::lists=$w/lists" -o "Dir::Cache=$w/cache" -o Dir::State::status=/dev/null
-    -o Acquire::Languages=none -o APT::Sandbox::User=root -o Acquire::Check-Valid-Until=false -o Acquire::Check-Date=false
-    -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false)
+  private_apt "$w" /dev/null $ETCD_SUITES
   (
     trap 'rm -rf "$w"' EXIT
     apt-get "${o[@]}" update

@@ -81,8 +81,8 @@ fn entry(event: &HostEvent) -> AnyView {
         Some(operation) => view! { <a href=routes::operation(operation)>{text}</a> }.into_any(),
         None => text.into_any(),
     };
-    let state = event.state.map(|state| format!(" {}", state.label()));
-    let actor = (!event.actor.is_empty()).then(|| format!(" by {}", event.actor));
+    let state = event.state.map(|state| format!(" · {}", state.label()));
+    let actor = (!event.actor.is_empty()).then(|| format!(" · by {}", event.actor));
     let text = view! { {text}<span class="muted">{state}{actor}</span> }.into_any();
     line(tone(event), text, event.at)
 }

@@ -36,7 +36,10 @@ pub(super) fn title(key: Key) -> AnyView {
 /// `mod rev 19 201 · create 12 · version 88 · 1.2 KiB · lease 694d… 27 s`.
 pub(super) fn facts(opened: Opened) -> AnyView {
     let words = memo(move || opened.meta().map(|meta| meta_words(&meta, opened.ttl())));
-    let badges = memo(move || opened.view.with(|view| view.as_ref().map(|v| (gzip_words(v), kubernetes_words(v)))));
+    let badges = memo(move || {
+        let editing = opened.draft.with(Option::is_some);
+        opened.view.with(|view| view.as_ref().map(|v| (gzip_words(v, editing), kubernetes_words(v))))
+    });
     let badges = move || {
         let (gzip, object) = badges.get()?;
         let gzip = gzip.map(|words| badge(Tone::Info, words.into()));
@@ -76,8 +79,9 @@ pub(super) fn ttl_words(seconds: i64) -> String {
     }
 }
 
-fn gzip_words(view: &ValueView) -> Option<&'static str> {
-    let words = if view.form == Form::Base64 { "gzip (compressed)" } else { "gzip (decompressed)" };
+/// The editor always shows the stored bytes, whatever the form of the view.
+fn gzip_words(view: &ValueView, editing: bool) -> Option<&'static str> {
+    let words = if editing || view.form == Form::Base64 { "gzip (compressed)" } else { "gzip (decompressed)" };
     view.gzip.then_some(words)
 }
 
@@ -110,11 +114,12 @@ mod tests {
     #[test]
     fn what_is_packed_is_told_as_it_is_shown() {
         let mut view = sample::key_value("/a", "x");
-        assert_eq!(gzip_words(&view), None);
+        assert_eq!(gzip_words(&view, false), None);
         view.gzip = true;
-        assert_eq!(gzip_words(&view), Some("gzip (decompressed)"));
+        assert_eq!(gzip_words(&view, false), Some("gzip (decompressed)"));
+        assert_eq!(gzip_words(&view, true), Some("gzip (compressed)"));
         view.form = Form::Base64;
-        assert_eq!(gzip_words(&view), Some("gzip (compressed)"));
+        assert_eq!(gzip_words(&view, false), Some("gzip (compressed)"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod judge;
 mod many;
 mod pasted;
 mod reach;
+mod refresh;
 mod releases;
 pub mod ssh_keys;
 mod sweep;

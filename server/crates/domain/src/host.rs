@@ -408,9 +408,12 @@ pub struct NewHost {
 pub struct ConsoleKey {
     /// `ssh-ed25519 AAAA… quorate`.
     pub public_key: String,
-    /// `SHA256:…`.
+    /// `ecdsa-sha2-nistp256 AAAA… quorate`, for hosts that refuse Ed25519 keys.
+    #[serde(default)]
+    pub ecdsa_public_key: String,
+    /// `SHA256:…` of `public_key`.
     pub fingerprint: String,
-    /// A shell command that adds the key to the login's authorized_keys.
+    /// A shell command that adds both keys to the login's authorized_keys.
     pub one_liner: String,
 }
 

@@ -4,6 +4,7 @@
 //! these scripts does. When a key may go is decided in `core::ssh_keys`.
 
 use crate::{
+    agent::{Agent, Keyring},
     command::Command,
     connection::Connection,
     error::RemoteError,
@@ -13,6 +14,7 @@ use crate::{
     target::{Login, Target},
 };
 use quorate_domain::host::KeyPlaced;
+use std::slice;
 
 /// What both scripts begin with. `alone` waits until no other run writes `$file`, on whichever host: a link beside it names the run that
 /// does, and is made in one step, on NFS too. None takes 15 s; one that seems to has died, and its link is taken over. Where nothing can
@@ -109,13 +111,15 @@ if command -v restorecon >/dev/null 2>&1; then restorecon -R -- "$HOME/.ssh" || 
 "#
 );
 
-/// `ssh-ed25519 AAAA…` of a public line.
-pub(crate) fn key_of(line: &str) -> String {
-    line.split_whitespace().take(2).collect::<Vec<_>>().join(" ")
+const READ: &str = r#"grep -v '^[[:space:]]*#' "$HOME/.ssh/authorized_keys""#;
+
+/// `ssh-ed25519 AAAA…`: the key's public line without its comment.
+pub(crate) fn key_of(key: &ConsoleKey) -> String {
+    key.public_line().split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
 
 impl HostPool {
-    /// Logs in to `target` with `key` and no other, by a connection of its own that ends at once.
+    /// Logs in to `target` with the console key `key` or its ECDSA key and no other, by a connection of its own that ends at once.
     ///
     /// # Errors
     /// Why not; `AuthRefused` when the login does not accept this key.
@@ -123,8 +127,8 @@ impl HostPool {
         self.entered(target).await.lets_in(key).await
     }
 
-    /// Puts `key` into the authorized_keys of the login as which `target` is entered, unless it is there. Options (`from=…`) are
-    /// those of the line of the first of `like` that is there.
+    /// Adds the console key `key` to the login's authorized_keys, unless it is there. It is added as Ed25519, ECDSA or both, as
+    /// the file has it or the keys `like`. Options (`from=…`) are those of the line of the first of `like` that is there.
     ///
     /// # Errors
     /// Why the host was not entered, or what kept the file from being written.
@@ -134,29 +138,50 @@ impl HostPool {
         key: &ConsoleKey,
         like: &[ConsoleKey],
     ) -> Result<KeyPlaced, RemoteError> {
-        let line = key.public_line();
-        let like = like.iter().map(|key| key_of(&key.public_line()));
-        let command = Command::script(PLACE, &[&line, &key_of(&line)]).args(like);
-        let output = self.host(target).await?.run_ok(command).await?;
-        let present = output.text().lines().last().map(str::trim) == Some("present");
-        Ok(if present { KeyPlaced::Present } else { KeyPlaced::Added })
+        let host = self.host(target).await?;
+        let file = host.run(Command::script(READ, &[])).await?.text().into_owned();
+        let mut listed = ConsoleKey::with_ecdsa(&[like, slice::from_ref(key)].concat());
+        listed.retain(|key| file.contains(&key_of(key)));
+        let mut placed = KeyPlaced::Present;
+        for key in ConsoleKey::with_ecdsa(slice::from_ref(key)) {
+            let like = listed.iter().filter(|other| other.0.algorithm() == key.0.algorithm());
+            let like: Vec<String> = like.map(key_of).collect();
+            if like.is_empty() && !listed.is_empty() {
+                continue;
+            }
+            let output = host.run_ok(Command::script(PLACE, &[&key.public_line(), &key_of(&key)]).args(like)).await?;
+            if output.text().lines().last() != Some("present") {
+                placed = KeyPlaced::Added;
+            }
+        }
+        Ok(placed)
     }
 
-    /// Takes `keys` out of the authorized_keys of the login as which `target` is entered; those that are not there are fine.
+    /// Removes the console keys `keys` and their ECDSA keys from the login's authorized_keys; those that are not there are fine.
     ///
     /// # Errors
     /// As [`HostPool::let_in`].
     pub async fn shut_out(&self, target: &Target, keys: &[ConsoleKey]) -> Result<(), RemoteError> {
-        let keys = keys.iter().map(|key| key_of(&key.public_line()));
-        self.host(target).await?.run_ok(Command::script(REMOVE, &[]).args(keys)).await.map(drop)
+        let remove = Command::script(REMOVE, &[]).args(ConsoleKey::with_ecdsa(keys).iter().map(key_of));
+        self.host(target).await?.run_ok(remove).await.map(drop)
     }
 }
 
 impl Host {
     async fn lets_in(&self, key: &ConsoleKey) -> Result<(), RemoteError> {
         let jump = self.way().await?;
-        let target = Target { login: Login::Key(key.clone()), ..self.target().clone() };
-        Connection::open(self.places(), &target, jump.as_ref()).await.map(drop)
+        // One connection offers both keys, because sshd and fail2ban count failed connections.
+        let (directory, keyring) = (self.places().directory("a")?, Keyring::default());
+        keyring.set(ConsoleKey::with_ecdsa(slice::from_ref(key)));
+        let socket = directory.path().join("agent");
+        let _agent = Agent::start(&socket, keyring)?;
+        let target = Target { login: Login::Agent(socket), ..self.target().clone() };
+        match Connection::open(self.places(), &target, jump.as_ref()).await {
+            Err(RemoteError::AuthRefused { host, user, .. }) => {
+                Err(RemoteError::AuthRefused { host, user, with: Login::Key(key.clone()).in_words() })
+            }
+            opened => opened.map(drop),
+        }
     }
 }
 
@@ -189,7 +214,8 @@ mod tests {
     }
 
     fn place(home: &Path, line: &str, like: &[&str]) -> String {
-        run(home, PLACE, &[&[line, &key_of(line)], like].concat())
+        let (key, _comment) = line.rsplit_once(' ').expect("a comment");
+        run(home, PLACE, &[&[line, key], like].concat())
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Telling failures apart by what ssh and sudo print. Invariant: pure; `LC_ALL=C` is set for both, so the texts are
 //! the untranslated ones. An unknown text becomes the vaguest failure with the text in it, never a wrong one.
 
-use crate::{error::RemoteError, target::Target};
-use quorate_domain::names::url_host;
+use crate::{command::Output, error::RemoteError, target::Target};
+use quorate_domain::{host::Elevation, names::url_host};
 use std::time::Duration;
 
 /// Why `ssh` could not log in, from its log. `waited` is what was given to it.
@@ -91,8 +91,25 @@ pub(crate) fn password_failure(log: &str, failed: RemoteError) -> RemoteError {
     RemoteError::PasswordNotTaken { host, user, methods: methods.to_owned() }
 }
 
-/// What sudo objected to, if the failure is sudo's own and not the command's.
-pub(crate) fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteError> {
+/// Why a session with this `elevation` ended before its command started.
+pub(crate) fn start_failure(target: &Target, elevation: Elevation, output: &Output) -> RemoteError {
+    let (host, user, stderr) = (target.name.clone(), target.user.clone(), output.error_text());
+    if elevation != Elevation::Root {
+        if let Some(known) = sudo_failure(target, output.status, &stderr) {
+            return known;
+        }
+        if output.status == 127 && stderr.contains("script: not found") {
+            return RemoteError::SudoWantsTerminal { host, user };
+        }
+        if let Some(line) = stderr.lines().rev().find(|line| line.starts_with("sudo")) {
+            return RemoteError::SudoRefused { host, user, detail: tail(line, 300) };
+        }
+    }
+    shell_failure(target, output.status, &output.text(), &stderr)
+}
+
+/// What sudo objected to, if the text is a known one.
+fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteError> {
     let host = target.name.clone();
     let user = target.user.clone();
     if status == 127 && (stderr.contains("sudo: not found") || stderr.contains("sudo: command not found")) {
@@ -136,25 +153,11 @@ pub(crate) fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option
     stderr.contains("you must have a tty").then_some(RemoteError::SudoWantsTerminal { host, user })
 }
 
-/// What is wrong with the login's shell, by its answer to `date +%s%N`, which begins with ten digits on any host; none
-/// when nothing is.
-pub(crate) fn shell_failure(target: &Target, status: i32, stdout: &str, stderr: &str) -> Option<RemoteError> {
-    let (host, user) = (target.name.clone(), target.user.clone());
-    let lines = || stdout.lines().map(str::trim).filter(|line| !line.is_empty());
-    let number = |line: &str| line.len() >= 10 && line.bytes().take(10).all(|byte| byte.is_ascii_digit());
-    match status {
-        // No such program: that is told as what it is.
-        126 | 127 => None,
-        0 => {
-            let said = lines().find(|line| !number(line))?;
-            Some(RemoteError::ShellTalks { host, user, said: tail(said, 120) })
-        }
-        status => {
-            let said = lines().chain(stderr.lines().map(str::trim)).find(|line| !line.is_empty());
-            let said = said.map_or_else(|| format!("exit status {status}"), |said| tail(said, 120));
-            Some(RemoteError::NoShell { host, user, said })
-        }
-    }
+/// The error for a login whose shell exited without running a command. A banner comes first, so the last line is the reason.
+pub(crate) fn shell_failure(target: &Target, status: i32, stdout: &str, stderr: &str) -> RemoteError {
+    let said = stdout.lines().chain(stderr.lines()).rev().find(|line| !line.trim().is_empty());
+    let said = said.map_or_else(|| format!("exit status {status}"), |said| tail(said, 120));
+    RemoteError::NoShell { host: target.name.clone(), user: target.user.clone(), said }
 }
 
 /// A failed command's error: a full disk is told apart, because there is something to do about it.
@@ -184,7 +187,7 @@ mod tests {
     use super::*;
     use crate::target::Login;
     use proptest::prelude::*;
-    use quorate_domain::{HostId, host::Elevation};
+    use quorate_domain::HostId;
 
     fn target() -> Target {
         Target {
@@ -325,16 +328,23 @@ mod tests {
     }
 
     #[test]
-    fn shells_that_run_nothing_or_say_too_much_are_told_apart() {
-        let asked = |status, stdout: &str| shell_failure(&target(), status, stdout, "");
-        assert!(asked(0, "1764417368123456789\n").is_none());
-        let talks = asked(0, "\nWelcome to db1!\n1764417368123456789\n").expect("told");
-        assert!(matches!(&talks, RemoteError::ShellTalks { said, .. } if said == "Welcome to db1!"), "{talks}");
-        let none = asked(1, "This account is currently not available.\n").expect("told");
-        assert!(none.to_string().contains("cannot run commands (This account is currently not available.)"), "{none}");
-        let silent = asked(1, "").expect("told");
-        assert!(matches!(silent, RemoteError::NoShell { said, .. } if said == "exit status 1"));
-        assert!(asked(127, "").is_none());
+    fn a_command_that_did_not_start_is_explained() {
+        let failure = |status, stdout: &str, stderr: &str| {
+            let output = Output { status, stdout: stdout.into(), stderr: stderr.into(), truncated: false };
+            start_failure(&target(), Elevation::Sudo, &output).to_string()
+        };
+        for (error, expected) in [
+            (
+                failure(1, "Welcome\nThis account is not available.\n", ""),
+                "run commands (This account is not available.)",
+            ),
+            (failure(0, "", ""), "cannot run commands (exit status 0)"),
+            (failure(1, "Welcome\n", "Logged\nsudo: a password is required\n"), "sudo requires a password"),
+            (failure(1, "", "sudo: account validation failure\n"), "become root (sudo: account validation failure)"),
+            (failure(127, "", "sh: 1: exec: script: not found\n"), "util-linux"),
+        ] {
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]

@@ -149,29 +149,48 @@ pub(crate) fn limit(deadline: Duration) -> String {
     format!("{:.3}", deadline.as_secs_f64().max(0.001))
 }
 
+/// Printed on stdout and stderr immediately before a command starts. Earlier output comes from the login shell or sudo.
+pub(crate) const STARTED: &str = "quorate-command-started";
+
 /// The arguments that go to the host: limit, elevation and input around the command's own.
-pub(crate) fn wrap(
-    argv: &[String],
-    root: bool,
-    elevation: Elevation,
-    deadline: Duration,
-    input: &Input,
-) -> Vec<String> {
-    let limit = limit(deadline);
-    let mut wrapped: Vec<&str> = match (root, elevation) {
-        (false, _) | (true, Elevation::Root) => vec![],
-        (true, Elevation::Sudo) => vec!["sudo", "-n", "--"],
-        // -k: a cached right would leave the password unread, and the command would get it as its input.
-        (true, Elevation::SudoPassword) => vec!["sudo", "-k", "-S", "-p", "", "--"],
+pub(crate) fn wrap(argv: &[String], elevation: Elevation, deadline: Duration, input: &Input) -> Vec<String> {
+    let (script, name) = match input {
+        Input::Channel => (r#"exec "$@""#, "quorate"),
+        Input::Password => (r#"exec "$@" </dev/null"#, "quorate"),
+        Input::PasswordThenFile(path) => (r#"exec "$@" <"$0""#, path.as_str()),
     };
-    // What programs say is read here, so they say it in one language whatever sshd lets through.
-    wrapped.extend(["env", "LC_ALL=C", "timeout", "-k", "2", &limit]);
-    match input {
-        Input::Channel => {}
-        Input::Password => wrapped.extend(["/bin/sh", "-c", "exec \"$@\" </dev/null", "quorate"]),
-        Input::PasswordThenFile(path) => wrapped.extend(["/bin/sh", "-c", "exec \"$@\" <\"$0\"", path.as_str()]),
-    }
-    wrapped.into_iter().map(str::to_owned).chain(argv.iter().cloned()).collect()
+    let mut wrapped = shell(elevation, script);
+    wrapped.extend([name, "timeout", "-k", "2", &limit(deadline)].map(str::to_owned));
+    wrapped.extend_from_slice(argv);
+    wrapped
+}
+
+/// The arguments that run `script` with the same locale, umask and system directories on every host, after [`STARTED`].
+/// The directories are appended, so the host's own `PATH` or `secure_path` keeps precedence.
+pub(crate) fn shell(elevation: Elevation, script: &str) -> Vec<String> {
+    let sudo: &[&str] = match elevation {
+        Elevation::Root => &[],
+        Elevation::Sudo => &["sudo", "-n", "--"],
+        // -k: a cached right would leave the password unread, and the command would get it as its input.
+        Elevation::SudoPassword => &["sudo", "-k", "-S", "-p", "", "--"],
+    };
+    let script = format!(
+        "export LC_ALL=C PATH=\"$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin\"; umask 022; \
+         echo {STARTED}; echo {STARTED} >&2; {script}"
+    );
+    sudo.iter().copied().chain(["/bin/sh", "-c", &script]).map(str::to_owned).collect()
+}
+
+/// `argv` with a controlling terminal, which is all that sudo's `requiretty` checks. The three standard streams bypass the
+/// terminal on descriptors 3 to 5, so they stay separate and binary-safe.
+pub(crate) fn with_terminal(argv: &[String]) -> Vec<String> {
+    const SCRIPT: &str = r#"SHELL=/bin/sh exec script -qec "$0" /dev/null 3<&0 4>&1 5>&2 </dev/null >/dev/null"#;
+    vec!["/bin/sh".into(), "-c".into(), SCRIPT.into(), format!("{} <&3 >&4 2>&5 3<&- 4>&- 5>&-", exec_line(argv))]
+}
+
+fn exec_line(argv: &[String]) -> String {
+    let quoted: Vec<String> = argv.iter().map(|arg| format!("'{}'", arg.replace('\'', "'\\''"))).collect();
+    format!("exec {}", quoted.join(" "))
 }
 
 /// `argv` so that every login shell hands it on as it is. ssh makes one line of it, in single quotes, and the login's shell
@@ -181,8 +200,7 @@ pub(crate) fn portable(argv: Vec<String>) -> Vec<String> {
     if !argv.iter().any(|arg| arg.contains(['\'', '\\', '!', '\n'])) {
         return argv;
     }
-    let quoted: Vec<String> = argv.iter().map(|arg| format!("'{}'", arg.replace('\'', "'\\''"))).collect();
-    let line = STANDARD.encode(format!("exec {}", quoted.join(" ")));
+    let line = STANDARD.encode(exec_line(&argv));
     vec!["/bin/sh".into(), "-c".into(), format!("eval \"$(echo {line} | base64 -d)\"")]
 }
 
@@ -192,15 +210,15 @@ mod tests {
     use proptest::prelude::*;
     use std::{os::unix::ffi::OsStrExt, process};
 
-    fn wrapped(root: bool, elevation: Elevation, input: Input) -> String {
-        wrap(&["id".into(), "-u".into()], root, elevation, Duration::from_millis(1500), &input).join(" ")
+    fn wrapped(elevation: Elevation, input: Input) -> String {
+        wrap(&["id".into(), "-u".into()], elevation, Duration::from_millis(1500), &input).join(" ")
     }
 
     #[test]
     fn elevation_and_limit_stand_before_the_command() {
-        assert_eq!(wrapped(false, Elevation::SudoPassword, Input::Channel), "env LC_ALL=C timeout -k 2 1.500 id -u");
-        assert_eq!(wrapped(true, Elevation::Root, Input::Channel), "env LC_ALL=C timeout -k 2 1.500 id -u");
-        assert_eq!(wrapped(true, Elevation::Sudo, Input::Channel), "sudo -n -- env LC_ALL=C timeout -k 2 1.500 id -u");
+        let plain = wrapped(Elevation::Root, Input::Channel);
+        assert!(plain.starts_with("/bin/sh -c ") && plain.ends_with(" timeout -k 2 1.500 id -u"), "{plain}");
+        assert_eq!(wrapped(Elevation::Sudo, Input::Channel), format!("sudo -n -- {plain}"));
     }
 
     #[test]
@@ -227,19 +245,16 @@ mod tests {
 
     #[test]
     fn there_is_always_a_limit_and_input_is_not_printed() {
-        let none = wrap(&["id".into()], false, Elevation::Root, Duration::ZERO, &Input::Channel);
-        assert_eq!(none.join(" "), "env LC_ALL=C timeout -k 2 0.001 id");
+        let none = wrap(&["id".into()], Elevation::Root, Duration::ZERO, &Input::Channel);
+        assert!(none.join(" ").ends_with(" timeout -k 2 0.001 id"), "{none:?}");
         assert!(!format!("{:?}", Command::new(["cat"]).stdin("secret")).contains("secret"));
     }
 
     #[test]
     fn a_password_never_shares_the_channel_with_content() {
-        let none = wrapped(true, Elevation::SudoPassword, Input::Password);
-        assert_eq!(
-            none,
-            "sudo -k -S -p  -- env LC_ALL=C timeout -k 2 1.500 /bin/sh -c exec \"$@\" </dev/null quorate id -u"
-        );
-        let file = wrapped(true, Elevation::SudoPassword, Input::PasswordThenFile("/var/tmp/q/data".into()));
-        assert!(file.ends_with("exec \"$@\" <\"$0\" /var/tmp/q/data id -u"), "{file}");
+        let none = wrapped(Elevation::SudoPassword, Input::Password);
+        assert!(none.starts_with("sudo -k -S -p  -- ") && none.contains("exec \"$@\" </dev/null quorate "), "{none}");
+        let file = wrapped(Elevation::SudoPassword, Input::PasswordThenFile("/var/tmp/q/data".into()));
+        assert!(file.contains("exec \"$@\" <\"$0\" /var/tmp/q/data timeout "), "{file}");
     }
 }

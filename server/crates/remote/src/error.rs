@@ -157,10 +157,10 @@ pub enum RemoteError {
         /// Login.
         user: String,
     },
-    /// sudo runs from terminals only.
+    /// sudo runs from terminals only, and none could be provided.
     #[error(
-        "{host}: sudo requires a terminal for {user} (requiretty); add the line “Defaults:{user} !requiretty” \
-         to a file in /etc/sudoers.d on the host"
+        "{host}: sudo requires a terminal for {user} (requiretty); install the program script (util-linux) on the \
+         host, or add the line “Defaults:{user} !requiretty” to a file in /etc/sudoers.d"
     )]
     SudoWantsTerminal {
         /// Host.
@@ -179,19 +179,6 @@ pub enum RemoteError {
         /// Login.
         user: String,
         /// What it said instead.
-        said: String,
-    },
-    /// The login's shell prints something of its own before what a command prints.
-    #[error(
-        "{host}: the shell of {user} prints “{said}” before the output of each command; change its startup \
-         files (.bashrc, .cshrc) to print only to a terminal, with a test such as [ -t 1 ]"
-    )]
-    ShellTalks {
-        /// Host.
-        host: String,
-        /// Login.
-        user: String,
-        /// The first line of it.
         said: String,
     },
     /// The call took longer than it may; the remote process is ended by its own limit.
@@ -233,16 +220,6 @@ pub enum RemoteError {
         status: i32,
         /// The end of what it wrote to stderr.
         stderr: String,
-    },
-    /// A file transfer failed.
-    #[error("{host}: transfer of {path} failed: {detail}")]
-    Sftp {
-        /// Host.
-        host: String,
-        /// The file.
-        path: String,
-        /// What the other side said.
-        detail: String,
     },
     /// A port forward could not be set up.
     #[error("{host}: cannot open a tunnel to {to}: {detail}; check AllowTcpForwarding in the host's sshd_config")]

@@ -5,7 +5,7 @@ mod parse;
 
 pub use parse::{Moment, parse};
 
-use crate::{classify, command::Command, error::RemoteError, host::Host};
+use crate::{command::Command, error::RemoteError, host::Host};
 use quorate_domain::{Timestamp, host::HostFacts, install::Footprint};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -35,11 +35,7 @@ pub async fn gather_for(
     let started = Instant::now();
     host.connect().await?;
     let asked = Instant::now();
-    let clock = host.run(Command::new(["date", "+%s%N"]).deadline(DEADLINE)).await?;
-    if let Some(why) = classify::shell_failure(host.target(), clock.status, &clock.text(), &clock.error_text()) {
-        return Err(why);
-    }
-    let clock = host.expect_success(clock, "date", "the command's output")?;
+    let clock = host.run_ok(Command::new(["date", "+%s%N"]).deadline(DEADLINE)).await?;
     // The host read its clock somewhere between question and answer: half the round trip is the best guess.
     let half = asked.elapsed() / 2;
     let moment = Moment {

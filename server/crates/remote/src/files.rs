@@ -1,18 +1,12 @@
-//! Files on a host. Invariants: content travels as root's input, or by SFTP into a fresh 0700 directory that is removed
+//! Files on a host. Invariants: content travels as root's input, or as the login's input into a fresh 0700 directory that is removed
 //! again; root puts it in place whole, with one rename after a sync, so a reader sees the old file or the new one. Only what is sent into a
 //! directory that the caller made for it (`send_file`) is whoever made that directory's to take away. What the files hold is decided in
 //! `domain::etcd_conf` and the operations.
 
-use crate::{classify, command::Command, connection::Shared, error::RemoteError, host::Host};
-use openssh_sftp_client::{
-    Sftp, SftpOptions,
-    error::{Error as SftpError, SftpErrorKind},
-    file::{File, TokioCompatFile},
-    metadata::Permissions,
-};
+use crate::{command::Command, error::RemoteError, host::Host};
 use rand::RngCore;
-use std::{path::Path, pin::pin, time::Duration};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use std::{path::Path, time::Duration};
+use tokio::fs::File;
 
 /// Where what is pushed lies until root puts it in its place. On disk, not in memory as /tmp often is.
 pub const STAGING: &str = "/var/tmp";
@@ -67,6 +61,11 @@ mv -T -- "$5.quorate-new" "$5"
 if command -v restorecon >/dev/null 2>&1; then restorecon -- "$5"; fi
 "#;
 
+/// $1 a path that must not exist. SFTP is not used, because a login banner corrupts its stream.
+const UPLOAD: &str = r#"umask 077; set -C; exec cat >"$1""#;
+/// $1 a file in a directory that must not exist
+const STAGE: &str = r#"umask 077; mkdir -- "${1%/*}" && exec cat >"$1""#;
+
 /// $1 path, $2 bytes
 const READ: &str = r#"[ -e "$1" ] || [ -L "$1" ] || exit 44
 exec head -c "$2" -- "$1"
@@ -95,7 +94,7 @@ impl Host {
     /// Puts a file in place, replacing what is there in one step.
     ///
     /// # Errors
-    /// As `run`; `DiskFull`, `Sftp`, or `CommandFailed` (no such directory, no such owner). After an error the old
+    /// As `run`; `DiskFull` or `CommandFailed` (no such directory, no such owner). After an error the old
     /// file is as it was. Cancelling leaves at most a directory in /var/tmp behind.
     pub async fn put_file(&self, file: &PutFile<'_>) -> Result<(), RemoteError> {
         let to = PushTo { path: file.path, owner: file.owner, group: file.group, mode: file.mode };
@@ -115,25 +114,17 @@ impl Host {
         deadline: Duration,
         on_progress: &mut (dyn FnMut(u64) + Send),
     ) -> Result<(), RemoteError> {
-        let mut begun = None;
+        let (from, staged) = (open(local).await?, Staged::new().file());
         let work = async {
-            let mut from = tokio::fs::File::open(local)
-                .await
-                .map_err(RemoteError::local(format!("cannot read {}", local.display())))?;
-            let permit = self.session().await?;
-            let staged = begun.insert(Staged::new());
-            let (sftp, file) = self.open_staging(staged).await?;
-            let written = copy(&mut from, file, on_progress).await;
-            drop(permit);
-            let bytes = self.close_staging(staged, sftp, written).await?;
-            let installed = self.run(install(&staged.file(), to, bytes).deadline(deadline)).await?;
+            let stage = Command::script(STAGE, &[&staged]).deadline(deadline);
+            let (output, bytes) = self.run_with_stream(&stage, from, on_progress).await?;
+            self.expect_success(output, "cat", &staged)?;
+            let installed = self.run(install(&staged, to, bytes).deadline(deadline)).await?;
             self.expect_success(installed, "install", to.path).map(|_| ())
         };
         let pushed = self.within(deadline, to.path, work).await;
         // Also when it was not in time or its connection broke: the next try takes another name, and a few databases fill the disk.
-        if let Some(staged) = begun {
-            self.unstage(&staged.file()).await;
-        }
+        self.unstage(&staged).await;
         pushed
     }
 
@@ -148,32 +139,15 @@ impl Host {
         free.ok_or_else(|| self.garbled("df", &said))
     }
 
-    /// Sends a file of the console's machine to `path`, where none is, as the login and by SFTP alone; how many bytes that were. What
+    /// Sends a file of the console's machine to `path`, where none is, as the login; how many bytes that were. What
     /// came of it when it fails stays where it is.
     ///
     /// # Errors
-    /// As `run`; `DiskFull`, `Sftp`; `Local` if `local` cannot be read.
+    /// As `run`; `DiskFull`, `CommandFailed`; `Local` if `local` cannot be read.
     pub async fn send_file(&self, local: &Path, path: &str, deadline: Duration) -> Result<u64, RemoteError> {
-        self.within(deadline, path, async {
-            let mut from = tokio::fs::File::open(local)
-                .await
-                .map_err(RemoteError::local(format!("cannot read {}", local.display())))?;
-            let permit = self.session().await?;
-            let connection = self.connection().await?;
-            let sftp = self.sftp(&connection).await?;
-            let sent = async {
-                let file = sftp.options().write(true).create_new(true).open(path).await?;
-                copy(&mut from, file, &mut |_| {}).await
-            };
-            let sent = sent.await;
-            drop(permit);
-            tokio::spawn(sftp.close());
-            match sent {
-                Ok(bytes) => Ok(bytes),
-                Err(error) => Err(self.sftp_failure(path, &error).await),
-            }
-        })
-        .await
+        let (from, upload) = (open(local).await?, Command::script(UPLOAD, &[path]).deadline(deadline));
+        let (output, bytes) = self.within(deadline, path, self.run_with_stream(&upload, from, &mut |_| {})).await?;
+        self.expect_success(output, "cat", path).map(|_| bytes)
     }
 
     /// Reads at most `cap` bytes of a file; none if it does not exist.
@@ -193,82 +167,16 @@ impl Host {
     }
 
     /// Content in a fresh 0700 directory of the login.
-    pub(crate) async fn stage(&self, content: &[u8]) -> Result<Staged, RemoteError> {
-        let (permit, staged) = (self.session().await?, Staged::new());
-        let (sftp, mut file) = self.open_staging(&staged).await?;
-        let written = async {
-            file.write_all(content).await?;
-            file.close().await
-        };
-        let written = written.await;
-        drop(permit);
-        let closed = self.close_staging(&staged, sftp, written).await;
-        if closed.is_err() {
-            self.unstage(&staged.file()).await;
+    pub(crate) async fn stage(&self, content: &[u8], deadline: Duration) -> Result<Staged, RemoteError> {
+        let staged = Staged::new();
+        let file = staged.file();
+        let stage = Command::script(STAGE, &[&file]).deadline(deadline);
+        let sent = self.run_with_stream(&stage, content, &mut |_| {}).await;
+        let sent = sent.and_then(|(output, _)| self.expect_success(output, "cat", &file));
+        if sent.is_err() {
+            self.unstage(&file).await;
         }
-        closed.map(|()| staged)
-    }
-
-    async fn open_staging(&self, staged: &Staged) -> Result<(Sftp, File), RemoteError> {
-        let connection = self.connection().await?;
-        let sftp = self.sftp(&connection).await?;
-        let opened = async {
-            let mut fs = sftp.fs();
-            let mut only_owner = Permissions::new();
-            only_owner.set_read_by_owner(true).set_write_by_owner(true).set_execute_by_owner(true);
-            fs.dir_builder().permissions(only_owner).create(&staged.directory).await?;
-            sftp.options().write(true).create_new(true).open(staged.file()).await
-        };
-        match opened.await {
-            Ok(file) => Ok((sftp, file)),
-            Err(error) => Err(self.sftp_failure(&staged.file(), &error).await),
-        }
-    }
-
-    /// What came of writing into a staging directory, which stays.
-    async fn close_staging<T>(
-        &self,
-        staged: &Staged,
-        sftp: Sftp,
-        written: Result<T, SftpError>,
-    ) -> Result<T, RemoteError> {
-        // The server's last answer is in; its end need not be waited for.
-        tokio::spawn(sftp.close());
-        match written {
-            Ok(written) => Ok(written),
-            Err(error) => Err(self.sftp_failure(&staged.file(), &error).await),
-        }
-    }
-
-    async fn sftp(&self, connection: &Shared) -> Result<Sftp, RemoteError> {
-        let options = SftpOptions::new().flush_interval(Duration::ZERO);
-        match Sftp::from_clonable_session(connection.clone(), options).await {
-            Ok(sftp) => Ok(sftp),
-            Err(error) => {
-                self.discard(connection).await;
-                Err(self.broken("sftp", format!("{error}; check that sshd has the sftp subsystem")))
-            }
-        }
-    }
-
-    /// SFTP's third version has no word for a full disk, so the disk is asked.
-    async fn sftp_failure(&self, path: &str, error: &SftpError) -> RemoteError {
-        if matches!(error, SftpError::SftpError(SftpErrorKind::Failure, _) | SftpError::IOError(_)) {
-            let to = format!("of={path}.probe");
-            let dd = ["dd", "if=/dev/zero", "bs=64k", "count=1", "conv=fsync", "status=none", &to];
-            if let Ok(output) = self.run_plain(&dd, Duration::from_secs(5)).await
-                && !output.success()
-            {
-                return classify::command_failure(self.name(), "dd", path, output.status, &output.error_text());
-            }
-        }
-        match error {
-            SftpError::SftpError(..) | SftpError::IOError(_) => {
-                let (host, path) = (self.name().to_owned(), path.to_owned());
-                RemoteError::Sftp { host, path, detail: error.to_string() }
-            }
-            other => self.broken("sftp", other),
-        }
+        sent.map(|_| staged)
     }
 
     /// Removes a staging directory, given its file; a failure only costs space until the host's own clean-up.
@@ -287,25 +195,6 @@ fn install(from: &str, to: &PushTo<'_>, bytes: u64) -> Command {
     Command::script(INSTALL, &[from, to.owner, to.group, &mode, to.path, &bytes]).root()
 }
 
-/// Copies all of it; says how many bytes that were.
-async fn copy(
-    from: &mut tokio::fs::File,
-    to: File,
-    on_progress: &mut (dyn FnMut(u64) + Send),
-) -> Result<u64, SftpError> {
-    let mut to = pin!(TokioCompatFile::new(to));
-    let mut chunk = vec![0u8; 256 << 10];
-    let mut sent = 0u64;
-    loop {
-        let n = from.read(&mut chunk).await?;
-        if n == 0 {
-            break;
-        }
-        to.write_all(&chunk[..n]).await?;
-        sent += n as u64;
-        on_progress(sent);
-    }
-    to.flush().await?;
-    to.shutdown().await?;
-    Ok(sent)
+async fn open(local: &Path) -> Result<File, RemoteError> {
+    File::open(local).await.map_err(RemoteError::local(format!("cannot read {}", local.display())))
 }

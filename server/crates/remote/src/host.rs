@@ -2,9 +2,11 @@
 //! sessions at once (sshd's MaxSessions is 10); a command is tried again only when it certainly did not start.
 //! Files live in `files`, detached jobs in `job`, tunnels in `tunnel`.
 
+mod session;
+
 use crate::{
     classify,
-    command::{Command, Input, Output, STDERR_CAP, portable, wrap},
+    command::{Command, Input, Output, wrap},
     connection::{Connection, Places, Shared},
     error::RemoteError,
     root_shell::{NoOutput, RootShells},
@@ -12,15 +14,20 @@ use crate::{
     target::Target,
     tunnel::Tunnels,
 };
-use openssh::{Session, Stdio};
 use quorate_domain::{
     HostId,
     host::{Elevation, HostKey},
 };
 use secrecy::{ExposeSecret, SecretString};
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     sync::{Mutex, Semaphore, SemaphorePermit},
     time::{Instant, timeout},
 };
@@ -39,6 +46,8 @@ pub struct Host {
     places: Places,
     connection: Mutex<Slot>,
     sessions: Semaphore,
+    /// Set once sudo has refused a command because of `requiretty`.
+    sudo_needs_terminal: AtomicBool,
     pub(crate) tunnels: Tunnels,
     pub(crate) root_shells: RootShells,
 }
@@ -54,7 +63,8 @@ impl Host {
     pub(crate) fn new(places: Places, target: Target, via: Option<Arc<Host>>) -> Self {
         let tunnels = Tunnels::new(places.tunnels.clone());
         let (connection, sessions) = (Mutex::default(), Semaphore::new(SESSIONS));
-        Self { target, via, places, connection, sessions, tunnels, root_shells: RootShells::default() }
+        let (sudo_needs_terminal, root_shells) = (AtomicBool::new(false), RootShells::default());
+        Self { target, via, places, connection, sessions, sudo_needs_terminal, tunnels, root_shells }
     }
 
     pub(crate) fn target(&self) -> &Target {
@@ -234,7 +244,7 @@ impl Host {
         Err(classify::command_failure(self.name(), argv0, path, output.status, &output.error_text()))
     }
 
-    async fn execute(&self, command: Command, sink: Option<Sink<'_>>) -> Result<Output, RemoteError> {
+    async fn execute(&self, command: Command, mut sink: Option<Sink<'_>>) -> Result<Output, RemoteError> {
         if command.argv.is_empty() || command.argv.iter().any(|arg| arg.contains('\0')) {
             return Err(RemoteError::Invalid {
                 what: "a command must name a program and must not contain NUL bytes".into(),
@@ -249,19 +259,20 @@ impl Host {
             }
         }
         let prepared = self.prepare(&command).await?;
-        let argv = wrap(&command.argv, command.root, self.target.elevation, command.deadline, &prepared.input);
+        let elevation = if command.root { self.target.elevation } else { Elevation::Root };
+        let argv = wrap(&command.argv, elevation, command.deadline, &prepared.input);
+        let channel = prepared.channel.as_ref().map(|bytes| bytes.as_slice());
         let permit = self.session().await?;
-        let result = self.exchange(&command, &argv, prepared.channel, sink).await;
+        let mut result = self.exchange(&command, &argv, elevation, channel, &mut sink).await;
+        if matches!(result, Err(RemoteError::SudoWantsTerminal { .. })) {
+            self.sudo_needs_terminal.store(true, Ordering::Relaxed);
+            result = self.exchange(&command, &argv, elevation, channel, &mut sink).await;
+        }
         drop(permit);
         if let Input::PasswordThenFile(path) = &prepared.input {
             self.unstage(path).await;
         }
         let output = result?;
-        let elevated = command.root && self.target.elevation != Elevation::Root;
-        let refusal = elevated.then(|| classify::sudo_failure(&self.target, output.status, &output.error_text()));
-        if let Some(refusal) = refusal.flatten() {
-            return Err(refusal);
-        }
         if command.root {
             self.root_shells.allow();
         }
@@ -280,10 +291,10 @@ impl Host {
     /// A command as the login that the crate itself needs meanwhile; it never needs another one itself.
     pub(crate) async fn run_plain(&self, argv: &[&str], deadline: Duration) -> Result<Output, RemoteError> {
         let command = Command::new(argv.iter().copied()).deadline(deadline);
-        let argv = wrap(&command.argv, false, self.target.elevation, deadline, &Input::Channel);
+        let argv = wrap(&command.argv, Elevation::Root, deadline, &Input::Channel);
         self.within(deadline, &command.name(), async {
             let _permit = self.session().await?;
-            self.exchange(&command, &argv, None, None).await
+            self.exchange(&command, &argv, Elevation::Root, None, &mut None).await
         })
         .await
     }
@@ -300,71 +311,9 @@ impl Host {
         };
         let input = match &command.stdin {
             None => Input::Password,
-            Some(content) => Input::PasswordThenFile(self.stage(content).await?.file()),
+            Some(content) => Input::PasswordThenFile(self.stage(content, command.deadline).await?.file()),
         };
         Ok(Prepared { input, channel: Some(password_line(password)) })
-    }
-
-    async fn exchange(
-        &self,
-        command: &Command,
-        argv: &[String],
-        channel: Option<Zeroizing<Vec<u8>>>,
-        sink: Option<Sink<'_>>,
-    ) -> Result<Output, RemoteError> {
-        let what = command.name();
-        let (connection, mut child) = self.spawn(argv, channel.is_some(), &what).await?;
-        let (stdin, stdout, stderr) = (child.stdin().take(), child.stdout().take(), child.stderr().take());
-        let feed = async {
-            if let (Some(mut pipe), Some(bytes)) = (stdin, channel) {
-                // A command may end without reading its input; that is its business.
-                let _ = pipe.write_all(&bytes).await;
-            }
-        };
-        let (_, stdout, stderr) =
-            tokio::join!(feed, collect(stdout, command.cap, sink), collect(stderr, STDERR_CAP, None));
-        let status = match child.wait().await {
-            Ok(status) => status.code().unwrap_or(-1),
-            // openssh reports status 127 as an error of its own.
-            Err(openssh::Error::Remote(_)) => 127,
-            Err(openssh::Error::RemoteProcessTerminated) if connection.0.alive().await => -1,
-            Err(error) => {
-                self.discard(&connection).await;
-                return Err(self.broken(&what, error));
-            }
-        };
-        let (stdout, stderr) = (stdout.map_err(|e| self.broken(&what, e))?, stderr.map_err(|e| self.broken(&what, e))?);
-        Ok(Output { status, truncated: stdout.truncated || stderr.truncated, stdout: stdout.kept, stderr: stderr.kept })
-    }
-
-    /// Starts `argv`; a connection that proves dead at this point is opened again once. That cannot run a command
-    /// twice: ssh reports a session as failed only when the host has not confirmed its channel, and the command is
-    /// sent after that.
-    async fn spawn(
-        &self,
-        argv: &[String],
-        with_stdin: bool,
-        what: &str,
-    ) -> Result<(Shared, openssh::Child<Shared>), RemoteError> {
-        let argv = portable(argv.to_vec());
-        let mut second = false;
-        loop {
-            let connection = self.connection().await?;
-            let mut command = Session::to_command(connection.clone(), argv[0].as_str());
-            command.args(&argv[1..]);
-            command.stdin(if with_stdin { Stdio::piped() } else { Stdio::null() });
-            command.stdout(Stdio::piped()).stderr(Stdio::piped());
-            match command.spawn().await {
-                Ok(child) => return Ok((connection, child)),
-                Err(error) => {
-                    self.discard(&connection).await;
-                    if second {
-                        return Err(self.broken(what, error));
-                    }
-                    second = true;
-                }
-            }
-        }
     }
 }
 
@@ -379,35 +328,4 @@ pub(crate) fn password_line(password: &SecretString) -> Zeroizing<Vec<u8>> {
     line.extend_from_slice(password.expose_secret().as_bytes());
     line.push(b'\n');
     line
-}
-
-struct Collected {
-    kept: Vec<u8>,
-    truncated: bool,
-}
-
-/// Reads to the end: into `sink`, or up to `cap` bytes into memory. The rest is read too, so that the remote process
-/// never blocks on a full pipe.
-async fn collect(
-    from: Option<impl AsyncRead + Unpin>,
-    cap: usize,
-    mut sink: Option<Sink<'_>>,
-) -> std::io::Result<Collected> {
-    let mut collected = Collected { kept: Vec::new(), truncated: false };
-    let Some(mut from) = from else { return Ok(collected) };
-    let mut chunk = vec![0u8; 32 << 10];
-    loop {
-        let n = from.read(&mut chunk).await?;
-        if n == 0 {
-            return Ok(collected);
-        }
-        match &mut sink {
-            Some(sink) => sink(&chunk[..n]),
-            None => {
-                let room = cap.saturating_sub(collected.kept.len()).min(n);
-                collected.kept.extend_from_slice(&chunk[..room]);
-                collected.truncated |= room < n;
-            }
-        }
-    }
 }

@@ -1,13 +1,14 @@
-//! The console's own SSH key (Ed25519), or one that was imported. Invariant: the private half leaves this type only as a
+//! The console's own SSH key (Ed25519, with an ECDSA key derived from it), or one that was imported. Invariant: the private half leaves this type only as a
 //! `SecretString` for sealing; signing happens in `agent`, opening what a person brings in `import`.
 
 use crate::error::RemoteError;
 use quorate_domain::{host, ssh_key::PublicHalf};
 use rand::RngCore;
 use secrecy::{ExposeSecret, SecretString};
+use sha2::{Digest, Sha256};
 use ssh_agent_lib::ssh_key::{
     HashAlg, LineEnding, PrivateKey,
-    private::{Ed25519Keypair, KeypairData},
+    private::{EcdsaKeypair, Ed25519Keypair, KeypairData},
 };
 use std::sync::Arc;
 use zeroize::Zeroize;
@@ -46,6 +47,24 @@ impl ConsoleKey {
         Ok(Self(Arc::new(key)))
     }
 
+    /// The P-256 key for hosts that refuse Ed25519, such as those in FIPS mode. It is derived from the Ed25519 seed, so
+    /// storage, backups and rotation handle one secret. Changing the derivation locks the console out of these hosts.
+    pub(crate) fn ecdsa(&self) -> Option<Self> {
+        let seed = &self.0.key_data().ed25519()?.private;
+        let hash = Sha256::new().chain_update("quorate ssh ecdsa-p256 v1").chain_update(seed.as_ref());
+        let mut scalar: [u8; 32] = hash.finalize().into();
+        let secret = p256::SecretKey::from_slice(&scalar);
+        scalar.zeroize();
+        let secret = secret.ok()?;
+        let pair = EcdsaKeypair::NistP256 { public: secret.public_key().into(), private: secret.into() };
+        PrivateKey::new(KeypairData::Ecdsa(pair), self.0.comment()).ok().map(|key| Self(Arc::new(key)))
+    }
+
+    /// `keys` followed by their ECDSA keys. Most hosts accept Ed25519, and sshd limits the number of attempts.
+    pub(crate) fn with_ecdsa(keys: &[Self]) -> Vec<Self> {
+        keys.iter().cloned().chain(keys.iter().filter_map(Self::ecdsa)).collect()
+    }
+
     /// Whether it is the same key, whatever its comment.
     pub(crate) fn same_as(&self, other: &Self) -> bool {
         self.0.public_key().key_data() == other.0.public_key().key_data()
@@ -75,14 +94,21 @@ impl ConsoleKey {
         self.0.fingerprint(HashAlg::Sha256).to_string()
     }
 
-    /// The public half as pages show it, with a line that installs it.
+    /// The public keys as pages show them, with a command that installs both.
     pub fn describe(&self) -> host::ConsoleKey {
         let public_key = self.public_line();
+        let ecdsa_public_key = self.ecdsa().map(|key| key.public_line()).unwrap_or_default();
+        let add = |line: &str| {
+            format!(
+                "(grep -qxF '{line}' ~/.ssh/authorized_keys || printf '\\n%s\\n' '{line}' >> ~/.ssh/authorized_keys)"
+            )
+        };
         let one_liner = format!(
-            "install -d -m 700 ~/.ssh && touch ~/.ssh/authorized_keys && chmod 600 ~/.ssh/authorized_keys && \
-             (grep -qxF '{public_key}' ~/.ssh/authorized_keys || printf '\\n%s\\n' '{public_key}' >> ~/.ssh/authorized_keys)"
+            "install -d -m 700 ~/.ssh && touch ~/.ssh/authorized_keys && chmod 600 ~/.ssh/authorized_keys && {} && {}",
+            add(&public_key),
+            add(&ecdsa_public_key)
         );
-        host::ConsoleKey { public_key, fingerprint: self.fingerprint(), one_liner }
+        host::ConsoleKey { public_key, ecdsa_public_key, fingerprint: self.fingerprint(), one_liner }
     }
 }
 
@@ -99,6 +125,13 @@ mod tests {
         assert!(key.fingerprint().starts_with("SHA256:"));
         assert!(!key.describe().one_liner.contains("PRIVATE"));
         assert_ne!(key.fingerprint(), ConsoleKey::generate("quorate").expect("key").fingerprint());
+    }
+
+    #[test]
+    fn the_derived_ecdsa_key_never_changes() {
+        let pair = KeypairData::Ed25519(Ed25519Keypair::from_seed(&[7; 32]));
+        let key = ConsoleKey(Arc::new(PrivateKey::new(pair, "quorate").expect("key")));
+        assert_eq!(key.ecdsa().expect("ECDSA").fingerprint(), "SHA256:bKgGsmyEdAV8BXJmX6iPaAPfK+wOY5NEQ+XQt41rOq0");
     }
 
     #[test]

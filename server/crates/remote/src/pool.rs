@@ -71,7 +71,7 @@ impl HostPool {
         for old in entries(&places.tunnels) {
             let _ = fs::remove_file(old);
         }
-        places.own.add(key);
+        places.own.set(ConsoleKey::with_ecdsa(std::slice::from_ref(key)));
         let agents = [
             Agent::start(&places.agent, places.keyring.clone())?,
             Agent::start(&places.own_agent, places.own.clone())?,
@@ -88,7 +88,7 @@ impl HostPool {
     /// From now on `key` is the console's own; hosts that do not know it are entered with one of `before`. Connections stay open.
     pub fn set_own_key(&self, key: &ConsoleKey, before: &[ConsoleKey]) {
         *self.0.own_key.lock().unwrap_or_else(PoisonError::into_inner) = key.clone();
-        self.0.places.own.set([std::slice::from_ref(key), before].concat());
+        self.0.places.own.set(ConsoleKey::with_ecdsa(&[std::slice::from_ref(key), before].concat()));
     }
 
     /// The host of `target`, connected. A target that differs from the last one for its id replaces it; what is reached
@@ -138,15 +138,15 @@ impl HostPool {
         if password.expose_secret().is_empty() || !is_line(password) {
             return Err(RemoteError::Invalid { what: "Invalid password: enter one line of at most 1024 bytes".into() });
         }
-        let line = match &target.login {
-            Login::Console => self.own_key().public_line(),
-            Login::Key(key) => key.public_line(),
+        let keys = match &target.login {
+            Login::Console => ConsoleKey::with_ecdsa(&[self.own_key()]),
+            Login::Key(key) => vec![key.clone()],
             Login::Agent(_) => {
                 let what = "This host uses an SSH agent: install one of the agent's keys on the host manually".into();
                 return Err(RemoteError::Invalid { what });
             }
         };
-        self.entered(target).await.place_key(password, &line).await
+        self.entered(target).await.place_key(password, &keys).await
     }
 
     pub(crate) fn places(&self) -> &Places {

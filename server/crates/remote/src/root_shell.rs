@@ -4,11 +4,11 @@
 //! Whatever it cannot do is done in a session of its own, which is also where refusals are explained: see `host`.
 
 use crate::{
-    command::{Command, Output, STDERR_CAP, limit, portable},
+    command::{Command, Output, STARTED, STDERR_CAP, limit, shell},
     connection::Shared,
     host::{Host, password_line},
 };
-use openssh::{Child, ChildStderr, ChildStdin, ChildStdout, Session, Stdio};
+use openssh::{Child, ChildStderr, ChildStdin, ChildStdout};
 use quorate_domain::host::Elevation;
 use rand::RngCore;
 use std::{
@@ -26,8 +26,7 @@ use tokio::{
 /// `MARK STATUS` and on stderr as `MARK`, each on a line of its own.
 ///
 /// Until `begin` nothing counts: sudo asks for no password where its rules say so, and would leave it unread.
-const LOOP: &str = r#"printf 'ready\n'
-while IFS= read -r line && [ "$line" != begin ]; do :; done
+const LOOP: &str = r#"while IFS= read -r line && [ "$line" != begin ]; do :; done
 while read -r mark limit args bytes; do
   set --
   while [ "$args" -gt 0 ]; do
@@ -159,18 +158,12 @@ impl Host {
     }
 
     async fn start_root_shell(&self) -> Option<RootShell> {
-        let (sudo, password): (&[&str], _) = match (self.target().elevation, &self.target().sudo_password) {
-            (Elevation::Root, _) => (&[], None),
-            (Elevation::Sudo, _) => (&["sudo", "-n", "--"], None),
-            (Elevation::SudoPassword, Some(password)) => (&["sudo", "-k", "-S", "-p", "", "--"], Some(password)),
-            (Elevation::SudoPassword, None) => return None,
+        let elevation = self.target().elevation;
+        let password = match elevation {
+            Elevation::SudoPassword => Some(self.target().sudo_password.as_ref()?),
+            Elevation::Root | Elevation::Sudo => None,
         };
-        let connection = self.connection().await.ok()?;
-        let words = sudo.iter().chain(&["env", "LC_ALL=C", "/bin/sh", "-c", LOOP]).map(|word| (*word).to_owned());
-        let words = portable(words.collect());
-        let mut command = Session::to_command(connection.clone(), words.first()?.as_str());
-        command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().await.ok()?;
+        let (connection, mut child) = self.spawn(&shell(elevation, LOOP), elevation, true, "sh").await.ok()?;
         let (stdin, stdout, stderr) = (child.stdin().take()?, child.stdout().take()?, child.stderr().take()?);
         let mut dialogue = Dialogue { stdin, stdout, stderr };
         let line = password.map(password_line);
@@ -203,7 +196,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, E: AsyncRead + Unpin> Dialogue
     /// Answers sudo's question, waits for the process to come up, and tells it to listen.
     async fn begin(&mut self, password_line: &[u8]) -> io::Result<()> {
         self.stdin.write_all(password_line).await?;
-        until_mark(&mut self.stdout, "ready", 0).await?;
+        tokio::try_join!(until_mark(&mut self.stdout, STARTED, 0), until_mark(&mut self.stderr, STARTED, 0))?;
         self.stdin.write_all(b"begin\n").await
     }
 
@@ -309,7 +302,8 @@ mod tests {
     /// LOOP, run by this machine's own shell.
     async fn local(password: &[u8]) -> (process::Child, Local) {
         let mut child = process::Command::new("/bin/sh")
-            .args(["-c", LOOP])
+            .args(["-c", "echo banner; echo banner >&2; exec \"$@\"", "login"])
+            .args(shell(Elevation::Root, LOOP))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

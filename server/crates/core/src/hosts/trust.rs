@@ -159,8 +159,10 @@ impl Hosts {
     /// The keys that a host offers and what its certificate is worth, asked for the way that leads there.
     async fn shown(&self, row: &HostSummary) -> Result<Shown, String> {
         let pool = self.pool().map_err(|error| error.to_string())?;
-        let target = self.unpinned(row.clone()).await.map_err(|why| format!("{}: {why}", row.name))?;
-        let keys = pool.scan(&target, SCAN_DEADLINE).await.map_err(|error| error.beside(&row.address))?;
+        let target = self.unpinned(row.clone()).await?;
+        let keys = pool.scan(&target, SCAN_DEADLINE).await;
+        // A direct scan names the address, and a scan through a jump host names the host.
+        let keys = keys.map_err(|error| quorate_remote::beside(&row.name, error.beside(&row.address)))?;
         Ok(Shown { keys, certificate: self.certificate(row).await })
     }
 

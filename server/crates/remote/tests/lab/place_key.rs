@@ -32,7 +32,7 @@ async fn a_password_opens_a_login_once_and_the_key_does_from_then_on() {
     assert_eq!(place(&guest, "lab-guest").await.expect("placed"), KeyPlaced::Added);
     assert_eq!(place(&guest, "lab-guest").await.expect("placed"), KeyPlaced::Present);
     let after = stage.lab.exec(stage.leased(0), &format!("cat {file}")).await;
-    assert_eq!(after, format!("{before}{}\n", key.public_line()));
+    assert_eq!(after, format!("{before}{}\n{}\n", key.public_line(), key.describe().ecdsa_public_key));
     let host = console.host(&guest).await;
     assert_eq!(say(&host, Command::new(["id", "-un"])).await, "guest");
 

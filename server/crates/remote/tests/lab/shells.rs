@@ -1,8 +1,9 @@
-//! Logins whose shell is not the usual one: it works, or one sentence says what to do.
+//! Logins with an unusual shell, a banner or a restricted sudo.
 
 use super::support::*;
 use quorate_domain::Timestamp;
-use quorate_remote::{Command, PutFile, RemoteError, facts};
+use quorate_remote::{Command, PushTo, PutFile, RemoteError, facts};
+use std::time::Duration;
 
 #[tokio::test]
 async fn csh_hands_on_every_argument_as_it_is() {
@@ -26,37 +27,44 @@ async fn csh_hands_on_every_argument_as_it_is() {
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_explained_in_one_sentence() {
+async fn banners_and_requiretty_leave_data_and_status_intact() {
     let stage = Stage::new(1).await;
-    let leased = stage.leased(0);
-    // A connection keeps the shell that its login had when it was opened.
-    let gathered = async |login: &str| {
-        stage.console.pool.forget(&stage.target(0, login).id).await;
+    let (lab, leased) = (&stage.lab, stage.leased(0));
+    lab.exec(leased, include_str!("../../../../../end2end/lab/company-host.sh")).await;
+    lab.authorize(&stage.key.describe().ecdsa_public_key).await;
+    lab.fake_program(leased, "local-tool", "umask").await;
+    let data = noise(11, 1 << 20);
+    let local = stage.console.dir.path().join("data");
+    std::fs::write(&local, &data).expect("a file");
+    let deadline = Duration::from_secs(60);
+    for login in ["ops", "opspw"] {
         let host = stage.host(0, login).await;
-        facts::gather(&host, "/var/lib/etcd", &[2379], Timestamp(0)).await
-    };
-    gathered("guest").await.expect("a login without root can say something too");
+        // The first root command has its own session, and the second uses the root shell.
+        for root in [false, true, true] {
+            let echo = Command::script("cat; printf '%s' \"$1\" >&2; exit 3", &["it's\r\n"]).stdin(data.clone());
+            let output = host.run(echo.root_if(root).cap(2 << 20)).await.expect("cat");
+            assert_eq!((output.status, &*output.error_text()), (3, "it's\r\n"), "{login} {root}");
+            assert!(output.stdout == data, "{login} {root}: {} bytes", output.stdout.len());
+        }
+        assert_eq!(say(&host, Command::new(["local-tool"]).root()).await, "0022");
 
-    stage.lab.exec(leased, "usermod -s /usr/sbin/nologin guest").await;
-    let none = gathered("guest").await.expect_err("no shell");
-    assert!(
-        matches!(&none, RemoteError::NoShell { user, said, .. } if user == "guest" && said.contains("not available")),
-        "{none}"
-    );
-    assert!(none.to_string().contains("usermod -s /bin/sh guest"), "{none}");
+        let to = PushTo { path: "/root/data", owner: "root", group: "root", mode: 0o600 };
+        host.push_file(&local, &to, deadline, &mut |_| {}).await.expect("push");
+        let sent = format!("/var/tmp/{login}");
+        host.send_file(&local, &sent, deadline).await.expect("send");
+        let (mut streamed, read) = (Vec::new(), Command::new(["cat", to.path, &sent]).root());
+        host.run_streaming(read, &mut |bytes| streamed.extend_from_slice(bytes)).await.expect("cat");
+        assert!(streamed == data.repeat(2), "{login}: {} bytes", streamed.len());
+        assert_eq!(greeting(&host.tunnel("127.0.0.1", 22).await.expect("tunnel")).await, "SSH-2.0");
+    }
 
-    // Debian's .bashrc ends early where there is no terminal; many do not.
-    stage.lab.exec(leased, "sed -i '1i echo \"Welcome to $(hostname). Be kind.\"' /home/ops/.bashrc").await;
-    let talks = gathered("ops").await.expect_err("a banner");
-    assert!(matches!(&talks, RemoteError::ShellTalks { said, .. } if said.starts_with("Welcome to lab")), "{talks}");
+    lab.exec(leased, "rm /usr/bin/script").await;
+    let host = stage.host(0, "ops").await;
+    let no_script = host.run_streaming(Command::new(["id"]).root(), &mut |_| {}).await.expect_err("no terminal");
+    assert!(matches!(no_script, RemoteError::SudoWantsTerminal { .. }), "{no_script}");
 
-    let wanted = "printf 'Defaults requiretty\\n' >/etc/sudoers.d/tty && chmod 0440 /etc/sudoers.d/tty";
-    stage.lab.exec(leased, wanted).await;
-    let host = stage.host(0, "opspw").await;
-    let terminal = host.run(Command::new(["id"]).root()).await.expect_err("no terminal");
-    assert!(matches!(terminal, RemoteError::SudoWantsTerminal { .. }), "{terminal}");
-    let advice =
-        "printf 'Defaults:opspw !requiretty\\n' >/etc/sudoers.d/zz-quorate && chmod 0440 /etc/sudoers.d/zz-quorate";
-    stage.lab.exec(leased, advice).await;
-    assert_eq!(say(&host, Command::new(["id", "-u"]).root()).await, "0", "the advice works");
+    lab.exec(leased, "usermod -s /usr/sbin/nologin guest").await;
+    let guest = stage.host(0, "guest").await;
+    let no_shell = facts::gather(&guest, "/var/lib/etcd", &[2379], Timestamp(0)).await.expect_err("no shell");
+    assert!(matches!(&no_shell, RemoteError::NoShell { said, .. } if said.contains("not available")), "{no_shell}");
 }

@@ -99,7 +99,9 @@ impl Backups {
         if row.operation.is_some() {
             return Err(format!("An operation is in progress on {}: wait for it to finish", row.name));
         }
-        let reached = self.hosts.connected(host).await.map_err(|why| format!("{} is unreachable: {why}", row.name))?;
+        let reached = self.hosts.connected(host).await;
+        let reached = reached
+            .map_err(|why| format!("{} is unreachable: {}", row.name, quorate_remote::beside(&row.name, why)))?;
         let room = HostRoom::of(reached, drill.as_str());
         let arch = room.look(bytes).await.map_err(|error| error.to_string())?;
         Ok(Fit { room, arch })

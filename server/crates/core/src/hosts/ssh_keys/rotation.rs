@@ -225,7 +225,7 @@ impl Hosts {
     async fn forget_keys_before(&self, by: &OperationId) -> Result<Vec<String>, CoreError> {
         let (now, rows) = (self.clock.now(), self.ssh_keys_before().await?);
         let draft = self.draft(by, "ssh_key.delete", OBJECT).await?;
-        let (mut said, mut forgotten) = (Vec::new(), Vec::new());
+        let mut said = Vec::new();
         let mut tx = self.store.begin().await?;
         let hosts = tx.hosts().await?;
         for row in rows {
@@ -235,7 +235,6 @@ impl Hosts {
                 tx.delete_ssh_key(&row.id).await?;
                 draft.clone().detail(&row.name).write(&mut tx, now).await?;
                 said.push(format!("deleted: {}", row.name));
-                forgotten.push(row.kind);
             } else {
                 let names = left.join(", ");
                 said.push(format!(
@@ -246,11 +245,6 @@ impl Hosts {
         }
         tx.delete_setting(RENEWED).await?;
         tx.commit().await?;
-        for kind in forgotten {
-            if let SshKeyKind::Imported(half) = kind {
-                self.pool()?.drop_key(&half.fingerprint);
-            }
-        }
         self.offer_own_keys().await?;
         Ok(said)
     }

@@ -1,0 +1,205 @@
+//! One SSH session of a host. The command's output begins after the line [`STARTED`]; a login banner comes before it. If
+//! that line is missing, the command did not start, and the output explains why.
+
+use super::{Host, Sink};
+use crate::{
+    classify,
+    command::{Command, Input, Output, STARTED, STDERR_CAP, portable, with_terminal, wrap},
+    connection::Shared,
+    error::RemoteError,
+};
+use openssh::{Child, ChildStdin, Session, Stdio};
+use quorate_domain::host::Elevation;
+use std::{io, sync::atomic::Ordering};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+
+impl Host {
+    /// Runs the wrapped `argv` of `command` with `input`.
+    pub(super) async fn exchange(
+        &self,
+        command: &Command,
+        argv: &[String],
+        elevation: Elevation,
+        input: Option<&[u8]>,
+        sink: &mut Option<Sink<'_>>,
+    ) -> Result<Output, RemoteError> {
+        let (connection, mut child) = self.spawn(argv, elevation, input.is_some(), &command.name()).await?;
+        let stdin = child.stdin().take();
+        let feed = async {
+            if let (Some(mut pipe), Some(bytes)) = (stdin, input) {
+                // A command may exit without reading its input.
+                let _ = pipe.write_all(bytes).await;
+            }
+        };
+        tokio::join!(feed, self.finish(command, elevation, connection, child, sink)).1
+    }
+
+    /// Runs `command` as the login with all of `from` as its input. Returns its output and the number of bytes sent.
+    pub(crate) async fn run_with_stream(
+        &self,
+        command: &Command,
+        from: impl AsyncRead + Unpin,
+        on_progress: &mut (dyn FnMut(u64) + Send),
+    ) -> Result<(Output, u64), RemoteError> {
+        let argv = wrap(&command.argv, Elevation::Root, command.deadline, &Input::Channel);
+        let _permit = self.session().await?;
+        let (connection, mut child) = self.spawn(&argv, Elevation::Root, true, &command.name()).await?;
+        let stdin = child.stdin().take().ok_or_else(|| self.broken(&command.name(), "the session has no input"))?;
+        let mut no_sink = None;
+        let finished = self.finish(command, Elevation::Root, connection, child, &mut no_sink);
+        let (sent, output) = tokio::join!(send(from, stdin, on_progress), finished);
+        Ok((output?, sent.map_err(RemoteError::local("cannot read the file to upload"))?))
+    }
+
+    /// Starts `argv`; a connection that proves dead at this point is opened again once. That cannot run a command
+    /// twice: ssh reports a session as failed only when the host has not confirmed its channel, and the command is
+    /// sent after that.
+    pub(crate) async fn spawn(
+        &self,
+        argv: &[String],
+        elevation: Elevation,
+        with_stdin: bool,
+        what: &str,
+    ) -> Result<(Shared, Child<Shared>), RemoteError> {
+        let terminal = elevation != Elevation::Root && self.sudo_needs_terminal.load(Ordering::Relaxed);
+        let argv = portable(if terminal { with_terminal(argv) } else { argv.to_vec() });
+        let mut second = false;
+        loop {
+            let connection = self.connection().await?;
+            let mut command = Session::to_command(connection.clone(), argv[0].as_str());
+            command.args(&argv[1..]);
+            command.stdin(if with_stdin { Stdio::piped() } else { Stdio::null() });
+            command.stdout(Stdio::piped()).stderr(Stdio::piped());
+            match command.spawn().await {
+                Ok(child) => return Ok((connection, child)),
+                Err(error) => {
+                    self.discard(&connection).await;
+                    if second {
+                        return Err(self.broken(what, error));
+                    }
+                    second = true;
+                }
+            }
+        }
+    }
+
+    /// Reads the session's output and waits for its exit status.
+    async fn finish(
+        &self,
+        command: &Command,
+        elevation: Elevation,
+        connection: Shared,
+        mut child: Child<Shared>,
+        sink: &mut Option<Sink<'_>>,
+    ) -> Result<Output, RemoteError> {
+        let what = command.name();
+        let (stdout, stderr, mut no_sink) = (child.stdout().take(), child.stderr().take(), None);
+        let (stdout, stderr) =
+            tokio::join!(collect(stdout, command.cap, sink), collect(stderr, STDERR_CAP, &mut no_sink));
+        let status = match child.wait().await {
+            Ok(status) => status.code().unwrap_or(-1),
+            // openssh reports status 127 as an error of its own.
+            Err(openssh::Error::Remote(_)) => 127,
+            Err(openssh::Error::RemoteProcessTerminated) if connection.0.alive().await => -1,
+            Err(error) => {
+                self.discard(&connection).await;
+                return Err(self.broken(&what, error));
+            }
+        };
+        let (stdout, stderr) = (stdout.map_err(|e| self.broken(&what, e))?, stderr.map_err(|e| self.broken(&what, e))?);
+        let (started, truncated) = (stdout.started, stdout.truncated || stderr.truncated);
+        let output = Output { status, truncated, stdout: stdout.kept, stderr: stderr.kept };
+        match (started, status) {
+            (true, _) => Ok(output),
+            (false, -1) => Err(self.broken(&what, "the session ended before the command started")),
+            (false, _) => Err(classify::start_failure(&self.target, elevation, &output)),
+        }
+    }
+}
+
+/// Copies `from` until it ends or the command stops reading, which its exit status then explains.
+async fn send(
+    mut from: impl AsyncRead + Unpin,
+    mut to: ChildStdin,
+    on_progress: &mut (dyn FnMut(u64) + Send),
+) -> io::Result<u64> {
+    let mut chunk = vec![0u8; 256 << 10];
+    let mut sent = 0u64;
+    loop {
+        let n = from.read(&mut chunk).await?;
+        if n == 0 || to.write_all(&chunk[..n]).await.is_err() {
+            return Ok(sent);
+        }
+        sent += n as u64;
+        on_progress(sent);
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Collected {
+    /// The command's output, or the earlier output if the command did not start.
+    kept: Vec<u8>,
+    started: bool,
+    truncated: bool,
+}
+
+/// Reads to the end: into `sink`, or up to `cap` bytes into memory. The rest is read too, so that the remote process
+/// never blocks on a full pipe.
+async fn collect(
+    from: Option<impl AsyncRead + Unpin>,
+    cap: usize,
+    sink: &mut Option<Sink<'_>>,
+) -> io::Result<Collected> {
+    let mut collected = Collected::default();
+    let Some(from) = from else { return Ok(collected) };
+    let mut from = BufReader::with_capacity(32 << 10, from);
+    let marker = format!("{STARTED}\n");
+    while !collected.kept.ends_with(marker.as_bytes()) {
+        // Only the end of a long banner is needed.
+        collected.kept.drain(..collected.kept.len().saturating_sub(STDERR_CAP));
+        if (&mut from).take(4096).read_until(b'\n', &mut collected.kept).await? == 0 {
+            return Ok(collected);
+        }
+    }
+    collected = Collected { started: true, ..Collected::default() };
+    loop {
+        let chunk = from.fill_buf().await?;
+        let n = chunk.len();
+        if n == 0 {
+            return Ok(collected);
+        }
+        match sink {
+            Some(sink) => sink(chunk),
+            None => {
+                let room = cap.saturating_sub(collected.kept.len()).min(n);
+                collected.kept.extend_from_slice(&chunk[..room]);
+                collected.truncated |= room < n;
+            }
+        }
+        from.consume(n);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn any_banner_is_dropped_and_the_output_is_kept_even_if_it_repeats_the_marker() {
+        let marker = format!("{STARTED}\n").into_bytes();
+        let output = [b"\0\xff\r\n", marker.as_slice()].concat();
+        for banner in [b"".to_vec(), b"Welcome\n".to_vec(), b"no newline".to_vec(), vec![0xff; (50 << 12) - 5]] {
+            let stream = [banner, marker.clone(), output.clone()].concat();
+            let collected = collect(Some(stream.as_slice()), 100, &mut None).await.expect("read");
+            assert_eq!(collected, Collected { kept: output.clone(), started: true, truncated: false });
+        }
+    }
+
+    #[tokio::test]
+    async fn output_without_the_marker_is_kept_for_the_error_and_is_not_streamed() {
+        let mut sink = |bytes: &[u8]| assert!(bytes.is_empty(), "{bytes:?}");
+        let sink: Sink<'_> = &mut sink;
+        let collected = collect(Some(&b"No login\n"[..]), 0, &mut Some(sink)).await.expect("read");
+        assert_eq!(collected, Collected { kept: b"No login\n".to_vec(), ..Collected::default() });
+    }
+}
