@@ -105,6 +105,7 @@ fn of_cluster(rights: &Rights, id: &ClusterId, name: &str) -> Vec<Place> {
         (Action::ViewKeys, "keys", "Page", routes::cluster_keys(id)),
         (Action::ViewKeys, "leases", "Page", routes::cluster_leases(id)),
         (Action::ViewSnapshots, "backups", "Page", routes::cluster_backups(id)),
+        (Action::ViewClusters, "security", "Page", routes::cluster_security(id)),
         (Action::CheckHosts, "config", "Page", routes::cluster_config(id)),
         (Action::CheckHosts, "logs", "Page", routes::cluster_logs(id)),
         (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),

@@ -14,7 +14,7 @@ use quorate_domain::{
     cluster::ClusterRecord,
     etcd_auth::{EtcdAuth, EtcdPermission, ROOT, check_name, check_password, check_permissions},
 };
-use quorate_etcd::{EtcdError, MemberClient};
+use quorate_etcd::{EtcdError, Material, MemberClient};
 use secrecy::{ExposeSecret, SecretString};
 
 /// A change to one user or role.
@@ -158,7 +158,11 @@ impl Keys {
             return Err(problem(&client, error));
         }
         if let (Some(password), Some(access)) = (own_password, &record.access) {
-            self.clusters.update_access(access, move |material| material.password = password).await?;
+            let store = move |material: &mut Material| {
+                material.password = password;
+                Ok(())
+            };
+            self.clusters.update_access(&record.id, access, store).await?;
             self.forget(&record.id);
         }
         self.audit.record(row).await

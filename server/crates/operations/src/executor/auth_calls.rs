@@ -56,7 +56,9 @@ impl StepExecutor {
 
     async fn attempt_auth_call(&self, cluster: &ClusterTarget, call: &AuthCall) -> Result<&'static str, Failure> {
         if let AuthCall::StoreLogin { access, user } = call {
-            let stored = self.planner.inventory.store_login(access, user, self.random_password()).await;
+            let id =
+                self.task.cluster.as_ref().ok_or_else(|| Failure::Final("the operation has no cluster ID".into()))?;
+            let stored = self.planner.inventory.store_login(id, access, user, self.random_password()).await;
             return stored.map(|()| "stored the console's login").map_err(Failure::Final);
         }
         let seen = self.planner.observe(cluster).await.map_err(Failure::Temporary)?;
