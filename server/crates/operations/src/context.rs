@@ -75,7 +75,13 @@ pub trait Inventory: Send + Sync {
     ///
     /// # Errors
     /// The store failed.
-    async fn store_login(&self, id: &SecretId, user: &str, password: SecretString) -> Result<(), String>;
+    async fn store_login(
+        &self,
+        cluster: &ClusterId,
+        id: &SecretId,
+        user: &str,
+        password: SecretString,
+    ) -> Result<(), String>;
 
     /// The public parts of a cluster's CAs and certificates.
     ///

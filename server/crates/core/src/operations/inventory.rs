@@ -89,6 +89,22 @@ impl Inventory for ConsoleInventory {
         Some(&self.0)
     }
 
+    async fn store_login(
+        &self,
+        cluster: &ClusterId,
+        id: &SecretId,
+        user: &str,
+        password: SecretString,
+    ) -> Result<(), String> {
+        let store = move |material: &mut quorate_etcd::Material| {
+            if material.user.trim() != user {
+                (material.user, material.password) = (user.to_owned(), password);
+            }
+            Ok(())
+        };
+        self.0.clusters.update_access(cluster, id, store).await.map_err(words)
+    }
+
     fn key_changed(&self, host: &HostId) {
         self.0.hosts.look_again(host);
     }

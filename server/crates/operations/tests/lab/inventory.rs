@@ -74,7 +74,7 @@ impl Inventory for Known {
     async fn access(&self, _id: &SecretId) -> Result<Access, String> {
         Err("no secrets here".into())
     }
-    async fn store_login(&self, _id: &SecretId, _user: &str, _password: SecretString) -> Result<(), String> {
+    async fn store_login(&self, _: &ClusterId, _: &SecretId, _: &str, _: SecretString) -> Result<(), String> {
         Err("no secrets here".into())
     }
     fn key_changed(&self, _host: &HostId) {}
