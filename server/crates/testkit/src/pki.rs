@@ -37,6 +37,11 @@ impl Pki {
         self.ca.clone()
     }
 
+    /// The authority's private key.
+    pub fn ca_key_pem(&self) -> String {
+        self.issuer.key().serialize_pem()
+    }
+
     /// For a member that is reached by these names and addresses; as etcd wants it, for a client too.
     ///
     /// # Panics

@@ -33,7 +33,10 @@ impl Clusters {
         tx.commit().await?;
 
         let live = self.live()?;
-        others.into_iter().for_each(|other| live.set_record(other));
+        for other in others {
+            live.set_record(other.clone());
+            live.reconnect(&other.id);
+        }
         live.reconnect(cluster);
         Ok(())
     }

@@ -1,0 +1,30 @@
+//! The lifetime of a cluster's CA key.
+
+use crate::support::{Fixture, cluster, cluster_id, open, operation};
+use quorate_domain::{Timestamp, pki::CaSlot};
+use quorate_store::{CertificateName, NewOperation, rotate_master_key};
+use secrecy::ExposeSecret;
+
+#[tokio::test]
+async fn keys_survive_pruning_and_a_new_master_key_while_a_cluster_or_an_installation_needs_them() {
+    let f = Fixture::new().await;
+    let ca = CertificateName::Ca(CaSlot::Current);
+    let mut tx = f.store.begin().await.unwrap();
+    tx.insert_cluster(&cluster("registered", &[])).await.unwrap();
+    for name in ["registered", "installing", "gone"] {
+        tx.put_certificate(&cluster_id(name), &ca, "certificate", &name.into()).await.unwrap();
+    }
+    tx.commit().await.unwrap();
+    f.accept(&NewOperation { cluster: Some(cluster_id("installing")), ..operation("a", "installing", &[]) }).await;
+
+    f.store.prune(Timestamp(1 << 50)).await.unwrap();
+    f.store.close().await;
+    rotate_master_key(f.dir.path(), None, "cli", Timestamp(2)).await.unwrap();
+
+    let store = open(f.dir.path()).await;
+    for name in ["registered", "installing"] {
+        let (_, key) = store.certificate_with_key(&cluster_id(name), &ca).await.unwrap().unwrap();
+        assert_eq!(key.expose_secret(), name);
+    }
+    assert!(store.certificates(&cluster_id("gone")).await.unwrap().is_empty());
+}

@@ -1,0 +1,160 @@
+//! The certificate API against a real etcd that requires client certificates.
+
+use crate::support::App;
+use quorate_core::clock::{Clock, SystemClock, TestClock};
+use quorate_domain::Role;
+use quorate_etcd::Material;
+use quorate_testkit::{
+    app::text,
+    etcd::{CALL, SecuredEtcd},
+    pki::{Pair, Pki},
+};
+use reqwest::{Method, StatusCode};
+use secrecy::ExposeSecret;
+use serde_json::{Value, json};
+
+struct Adopted {
+    app: App,
+    etcd: SecuredEtcd,
+    token: String,
+    id: String,
+}
+
+impl Adopted {
+    async fn new() -> Self {
+        let mut etcd = SecuredEtcd::start().await;
+        // etcd judges the issued certificates by the real time.
+        let clock = TestClock::new(SystemClock.now());
+        let app = App::open(tempfile::tempdir().expect("a directory"), clock, |_| {}).await;
+        app.add_user("admin", Role::Admin).await;
+        let token = app.token(Role::Admin, true).await;
+        let post = async |path: &str, body: Value| app.api(&token, Method::POST, path, body).await.1;
+        let Material { ca, certificate, key, .. } = etcd.material();
+        let access =
+            post("/credentials", json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()})).await;
+        let params = json!({"name": "orders", "endpoint": etcd.process_mut().client_url(), "access": access["id"]});
+        let plan = post("/plans", json!({"kind": "adopt_cluster", "params": params})).await;
+        let start = json!({"kind": "adopt_cluster", "params": plan["params"], "digest": plan["digest"]});
+        app.done(&token, &text(&post("/operations", start).await["operation"])).await;
+        let id = text(&app.api(&token, Method::GET, "/clusters", Value::Null).await.1[0]["id"]);
+        Self { app, etcd, token, id }
+    }
+
+    async fn call(&self, method: Method, path: &str, body: Value) -> (StatusCode, Value) {
+        self.app.api(&self.token, method, &format!("/clusters/{}{path}", self.id), body).await
+    }
+
+    async fn ok(&self, method: Method, path: &str, body: Value) -> Value {
+        let (status, answer) = self.call(method, path, body).await;
+        assert!(status.is_success(), "{path}: {status} {answer}");
+        answer
+    }
+
+    async fn refused(&self, method: Method, path: &str, body: Value, reason: &str) {
+        let (status, answer) = self.call(method, path, body).await;
+        assert!(status.is_client_error() && text(&answer["title"]).contains(reason), "{path}: {status} {answer}");
+    }
+}
+
+fn ca_of(pki: &Pki) -> Value {
+    json!({"certificate": pki.ca_pem(), "key": pki.ca_key_pem()})
+}
+
+fn body(pair: &Pair) -> Value {
+    json!({"certificate": pair.certificate, "key": pair.key})
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_imported_ca_issues_client_certificates_that_etcd_accepts() {
+    let cluster = Adopted::new().await;
+    let (own, other) = (cluster.etcd.pki(), Pki::new("another CA"));
+    let client = json!({"name": "patroni"});
+    cluster.refused(Method::POST, "/client-certificates", client.clone(), "no CA key").await;
+    let mismatched = json!({"certificate": own.ca_pem(), "key": other.ca_key_pem()});
+    cluster.refused(Method::PUT, "/ca", mismatched, "does not match").await;
+    cluster.refused(Method::PUT, "/ca", ca_of(&other), "does not trust").await;
+    assert!(cluster.ok(Method::GET, "/ca", Value::Null).await["current"].is_null());
+
+    cluster.ok(Method::PUT, "/ca", ca_of(own)).await;
+    let mut next = ca_of(&other);
+    next["rotation"] = json!(true);
+    let stored = cluster.ok(Method::PUT, "/ca", next).await;
+    assert_eq!(stored["current"]["common_name"], "quorate test authority");
+    assert_eq!(stored["next"]["common_name"], "another CA");
+
+    cluster.refused(Method::POST, "/client-certificates", json!({"name": "a/b"}), "letters").await;
+    let mut keys = vec![own.ca_key_pem(), other.ca_key_pem()];
+    let mut connect = async |request: Value| {
+        let issued = cluster.ok(Method::POST, "/client-certificates", request).await;
+        let [ca, certificate, key] = ["ca", "certificate", "key"].map(|field| text(&issued[field]));
+        assert_eq!(ca, own.ca_pem() + &other.ca_pem());
+        keys.push(key.clone());
+        cluster.etcd.client(&Material { ca, certificate, key: key.into(), ..Material::default() })
+    };
+    let (anonymous, root) = (connect(client).await, connect(json!({"name": "ops", "user": "root"})).await);
+    let read = async |client: &quorate_etcd::MemberClient| {
+        client.call(CALL, async |etcd| etcd.kv_client().get("key", None).await).await.is_ok()
+    };
+    assert!(read(&anonymous).await);
+    cluster.etcd.enable_users().await;
+    assert!(read(&root).await && !read(&anonymous).await, "only `user` becomes the Common Name");
+
+    let audit = cluster.app.audit().await.join("\n");
+    assert!(audit.contains("ca.import|ok") && audit.contains("OU=ops, CN=root"), "{audit}");
+    let mut readable = format!("{audit}{stored}").into_bytes();
+    for file in std::fs::read_dir(cluster.app.data_dir()).unwrap() {
+        readable.extend(std::fs::read(file.unwrap().path()).unwrap_or_default());
+    }
+    let readable = String::from_utf8_lossy(&readable);
+    assert!(keys.iter().all(|key| !readable.contains(key.lines().nth(2).unwrap())));
+
+    cluster.ok(Method::DELETE, "", Value::Null).await;
+    assert!(cluster.app.beside().await.certificates(&cluster.id.parse().unwrap()).await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_shows_what_is_served_and_uploads_are_validated() {
+    let cluster = Adopted::new().await;
+    let (own, other) = (cluster.etcd.pki(), Pki::new("another CA"));
+    let listed = async || {
+        let list = cluster.ok(Method::GET, "/certificates", Value::Null).await;
+        let row = |entry: &Value| format!("{} {}", text(&entry["usage"]), entry["validity"].as_str().unwrap_or("none"));
+        list.as_array().unwrap().iter().map(row).collect::<Vec<_>>()
+    };
+    assert_eq!(listed().await, ["client valid", "console valid", "ca valid"]);
+    cluster.etcd.serve(&other.expired_member(&["elsewhere"]));
+    assert_eq!(listed().await, ["client expired", "console valid", "ca valid"]);
+
+    let path = "/member-certificates/db4";
+    cluster.refused(Method::PUT, path, body(&other.member(&["db4"])), "does not chain").await;
+    cluster.refused(Method::PUT, path, body(&own.expired_member(&["db4"])), "expired at").await;
+    let stored = cluster.ok(Method::PUT, path, body(&own.member(&["db4", "10.0.0.4"]))).await;
+    assert_eq!(stored["supplied"]["db4"]["names"], json!(["db4", "10.0.0.4"]));
+    cluster.ok(Method::DELETE, path, Value::Null).await;
+    cluster.refused(Method::DELETE, path, Value::Null, "not found").await;
+
+    assert_eq!(stored["auto_renew"], true);
+    assert_eq!(cluster.ok(Method::PUT, "/auto-renew", json!({"enabled": false})).await["auto_renew"], false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_from_plain_openssl_commands_work_or_are_explained() {
+    let (etcd, dir) = (SecuredEtcd::start().await, tempfile::tempdir().unwrap());
+    std::fs::write(dir.path().join("ca.pem"), etcd.pki().ca_pem() + &etcd.pki().ca_key_pem()).unwrap();
+    let create = |sign: &str| {
+        let request = "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout key.pem";
+        let script = format!("{request} {sign} -CA ca.pem");
+        let output = std::process::Command::new("sh").args(["-c", &script]).current_dir(&dir).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let key = std::fs::read_to_string(dir.path().join("key.pem")).unwrap();
+        Pair { certificate: String::from_utf8(output.stdout).unwrap(), key }
+    };
+    // OpenSSL before 3.2 makes this one X.509 version 1.
+    let Pair { certificate, key } = create("| openssl x509 -req");
+    let material = Material { certificate, key: key.into(), ..etcd.material() };
+    etcd.client(&material).status(CALL).await.unwrap();
+
+    etcd.serve(&create("-x509"));
+    let error = etcd.client(&material).status(CALL).await.unwrap_err().to_string();
+    assert!(error.contains("basicConstraints=CA:FALSE"), "{error}");
+}
