@@ -5,41 +5,19 @@ import { spawnSync } from "node:child_process";
 import { median, report, withConsole } from "../lib/bench.mjs";
 import { TOP } from "../lib/console.mjs";
 import { MIRROR, addressOf, lab } from "../lib/lab.mjs";
+import { PUT, longestGap } from "../lib/writer.mjs";
 
 const ROUNDS = Number(process.env.ROUNDS ?? 3);
 const STAY = [1, 2, 3], NEW = 4, ALL = [...STAY, NEW];
-const put = JSON.stringify({ key: btoa("bench/writer"), value: btoa("x") });
-const pause = (millis) => new Promise((resolve) => setTimeout(resolve, millis));
 
 /** Whether a write through a member is taken. */
 const write = (number) =>
-  fetch(`http://${addressOf(number)}:2379/v3/kv/put`, { method: "POST", body: put, signal: AbortSignal.timeout(1000) }).then((answer) => answer.ok, () => false);
-
-/** Writes every 20 ms while `work` runs, going on to the next member that stays when one refuses. Answers the longest gap in ms. */
-async function watched(work) {
-  let over = false, longest = 0, last = performance.now(), through = 0;
-  const writer = (async () => {
-    while (!over) {
-      const begun = performance.now();
-      if (await write(STAY[through % STAY.length])) {
-        longest = Math.max(longest, performance.now() - last);
-        last = performance.now();
-      } else {
-        through += 1;
-      }
-      await pause(Math.max(0, begun + 20 - performance.now()));
-    }
-  })();
-  await work();
-  over = true;
-  await writer;
-  return Math.max(longest, performance.now() - last);
-}
+  fetch(`http://${addressOf(number)}:2379/v3/kv/put`, { method: "POST", body: PUT, signal: AbortSignal.timeout(1000) }).then((answer) => answer.ok, () => false);
 
 /** Seconds from the start to the end that the console recorded, and the longest gap meanwhile. */
 async function byConsole(api, kind, params) {
   let took;
-  const gap = await watched(async () => {
+  const gap = await longestGap(STAY, write, async () => {
     const { summary } = await api.run(kind, params);
     took = (summary.updated_at - summary.started_at) / 1000;
   });

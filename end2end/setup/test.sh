@@ -54,6 +54,7 @@ case $RUN in
     suite=$([[ $RUN = soak ]] && echo soak || echo default)
     phase "test tools" tools lab headless
     [[ $RUN != soak ]] || phase "packaging tools" packaging_tools
+    [[ $RUN != soak ]] || phase "Patroni and PostgreSQL" end2end/setup/tools.sh patroni
     [[ $RUN = soak ]] || phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "hosts" lab_up "$OWNER" "$HOSTS"

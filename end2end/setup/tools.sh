@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|deny|nfpm|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|deny|nfpm|patroni|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -18,11 +18,29 @@ install_nfpm() {
   GOBIN=$GO_TOOLS CGO_ENABLED=0 go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2
 }
 
+# In the lab's cache and with the system's Python, because an unprivileged user runs it.
+install_patroni() {
+  local home=$LAB_DIR/cache/patroni
+  if ! compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null; then
+    apt_install postgresql
+    # The package starts a server, and the tests run their own.
+    as_root service postgresql stop || true
+    as_root systemctl disable postgresql &>/dev/null || true
+  fi
+  [[ ! -x $home/bin/patroni ]] || return 0
+  say "installing Patroni"
+  /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
+  umask 022
+  as_root /usr/bin/python3 -m venv "$home"
+  as_root "$home/bin/pip" install --quiet 'patroni[etcd3,psycopg3]==4.1.5'
+}
+
 for tool in "$@"; do
   case $tool in
     nextest) have cargo-nextest || install_nextest ;;
     deny) have cargo-deny || { say "installing cargo-deny"; cargo install --locked --quiet cargo-deny; } ;;
     nfpm) have nfpm || install_nfpm ;;
+    patroni) install_patroni ;;
     node-modules) # npm is asked only when the lock file changed, so that a second run needs no network
       if ! cmp -s end2end/package-lock.json end2end/node_modules/.installed-lock; then
         (cd end2end && PLAYWRIGHT_SKIP_BROWSER_DOWNLOAD=1 npm ci --no-audit --no-fund --loglevel=error)

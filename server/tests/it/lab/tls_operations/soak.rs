@@ -1,0 +1,224 @@
+//! The TLS operations on every layout, with rollbacks, crashes and expired certificates.
+
+use crate::lab::{PATIENCE, cluster::Cluster, crash::sigkill_in_every_step};
+use quorate_core::clock::{Clock, SystemClock};
+use quorate_domain::Timestamp;
+use quorate_pki::Authority;
+use quorate_testkit::{
+    app::text,
+    until::{until, until_some},
+};
+use reqwest::Method;
+use secrecy::ExposeSecret;
+use serde_json::{Value, json};
+
+const KINDS: [&str; 3] = ["enable_tls", "renew_certificates", "rotate_ca"];
+/// The TLS directory of the layout `env-tls`.
+const TLS: &str = "/etc/etcd/tls";
+
+async fn through_all_kinds(layout: &str, members: usize) {
+    let cluster = Cluster::adopted(layout, members, members).await;
+    if cluster.site.client_file("ca.pem").await.is_none() {
+        cluster.continue_to_end(&cluster.begin_and_wait("enable_tls").await).await;
+    }
+    // The console has no key for the CA of an adopted TLS cluster.
+    cluster.continue_to_end(&cluster.begin_and_wait("rotate_ca").await).await;
+    cluster.run("renew_certificates", cluster.itself()).await;
+    for host in cluster.site.lab.hosts() {
+        cluster.site.lab.kill(host).await;
+        cluster.site.lab.start(host).await;
+    }
+    cluster.assert_tls_only().await;
+}
+
+macro_rules! layouts {
+    ($($test:ident: $layout:literal, $members:literal;)+) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $test() {
+            through_all_kinds($layout, $members).await;
+        }
+    )+};
+}
+
+layouts! {
+    layout_debian: "debian", 3;
+    layout_env_root: "env-root", 3;
+    layout_flags: "flags", 2;
+    layout_yaml_with_one_member_and_a_login: "yaml+login", 1;
+    layout_yaml_tls: "yaml-tls", 3;
+    layout_host_names: "host-names", 3;
+    layout_any_address: "any-address", 2;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_restores_the_files_and_the_consoles_access() {
+    for (layout, members, kind) in
+        [("rpm+login", 3, "enable_tls"), ("yaml", 2, "enable_tls"), ("yaml-tls", 3, "rotate_ca")]
+    {
+        let cluster = Cluster::adopted(layout, members, members).await;
+        let state = "find /etc/etcd /etc/systemd/system -type f -exec sha256sum {} + -exec stat -c '%n %U %a' {} + | sort; \
+                     /root/client/etcdctl member list";
+        let before = cluster.on_first(state).await;
+        let operation = cluster.begin_and_wait(kind).await;
+        cluster.choose(&operation, "undo").await;
+        cluster.rests_in(&operation, "unwound").await;
+        assert_eq!(cluster.on_first(state).await, before, "{layout}");
+        cluster.healthy(members).await;
+        cluster.run("move_leader", cluster.itself()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_console_is_killed_in_every_step_and_reveals_no_key() {
+    let mut cluster = Cluster::adopted("rpm", 3, 3).await;
+    let mut places = Vec::new();
+    for kind in KINDS {
+        places.push(cluster.plan(kind, cluster.itself()).await.to_string());
+        let operation = cluster.site.app.start_operation(kind, cluster.itself()).await;
+        sigkill_in_every_step(&mut cluster.site, &operation).await;
+        places.push(cluster.site.app.get(&format!("/operations/{operation}")).await.to_string());
+        cluster.assert_tls_only().await;
+    }
+    places.push(cluster.site.app.get("/audit").await.to_string());
+    places.push(cluster.on_first("journalctl --no-pager").await);
+    let mut files = vec![(String::new(), std::fs::read_to_string(cluster.site.app.log_path()).expect("the log"))];
+    crate::lab::secrets::files(cluster.site.app.data_dir(), &mut files);
+    let key = cluster.on_first(&format!("sed -n 3p {TLS}/member.key")).await;
+    for place in places.iter().chain(files.iter().map(|(_, content)| content)) {
+        let found = ["BEGIN PRIVATE KEY", key.trim()].into_iter().find(|secret| place.contains(secret));
+        assert_eq!(found, None, "in: {}", place.chars().take(200).collect::<String>());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_loses_power_during_each_kind() {
+    let cluster = Cluster::adopted("rpm", 3, 3).await;
+    let (app, lab) = (&cluster.site.app, &cluster.site.lab);
+    for (kind, stage) in KINDS.into_iter().zip(["peers_node", "members", "trust_both_node"]) {
+        let plan = cluster.plan(kind, cluster.itself()).await;
+        let steps = plan["steps"].as_array().expect("steps");
+        let step = steps.iter().position(|step| text(&step["key"]).starts_with(stage)).expect("the stage");
+        let own = |key: String| lab.hosts().iter().find(|host| key.ends_with(&host.number.to_string()));
+        let victim = own(text(&steps[step]["key"])).unwrap_or(&lab.hosts()[1]);
+        let operation = app.start_operation(kind, cluster.itself()).await;
+        app.begins(&operation, step, PATIENCE).await;
+        lab.kill(victim).await;
+        let state = app.rest(&operation, PATIENCE).await["summary"]["state"].clone();
+        lab.start(victim).await;
+        // A renewal is short enough to finish first.
+        if kind != "renew_certificates" || state != "done" {
+            assert_eq!(state, "stuck", "{kind}");
+            cluster.choose(&operation, "retry").await;
+        }
+        if kind != "renew_certificates" {
+            cluster.rests_in(&operation, "waiting").await;
+            cluster.choose(&operation, "proceed").await;
+        }
+        cluster.rests_in(&operation, "done").await;
+        cluster.assert_tls_only().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
+    let (cluster, ca) = Cluster::with_old_ca().await;
+    cluster.install_certificates(&ca, days_ago(400)).await;
+    cluster.restart_and_lose_contact().await;
+    cluster.run("renew_certificates", cluster.itself()).await;
+    cluster.assert_tls_only().await;
+
+    let expired = Authority::generate("expired", days_ago(4000)).expect("a CA");
+    cluster.install_certificates(&expired, days_ago(4000)).await;
+    cluster.restart_and_lose_contact().await;
+    let refused = cluster.plan("renew_certificates", cluster.itself()).await;
+    let points_to_rotation = |check: &Value| check["verdict"] == "fail" && text(&check["advice"]).contains("rotate_ca");
+    assert!(refused["checks"].as_array().expect("checks").iter().any(points_to_rotation), "{}", refused["checks"]);
+    cluster.run("rotate_ca", cluster.itself()).await;
+    cluster.assert_tls_only().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn due_certificates_renew_automatically_unless_switched_off_or_just_renewed() {
+    let (mut cluster, ca) = Cluster::with_old_ca().await;
+    cluster.install_certificates(&ca, days_ago(300)).await;
+    cluster.set_auto_renew(false).await;
+    assert_eq!(cluster.renewals_after_a_check().await.len(), 0);
+
+    cluster.set_auto_renew(true).await;
+    let renewals = cluster.renewals_after_a_check().await;
+    assert_eq!(renewals.len(), 1);
+    cluster.rests_in(&text(&renewals[0]["id"]), "done").await;
+    let renewed = quorate_pki::inspect(&cluster.on_first(&format!("cat {TLS}/own.pem")).await).expect("a certificate");
+    assert!(renewed.not_before > days_ago(2), "{renewed:?}");
+    assert!(cluster.site.app.get("/audit").await.to_string().contains("renew certificates"));
+
+    cluster.install_certificates(&ca, days_ago(300)).await;
+    assert_eq!(cluster.renewals_after_a_check().await.len(), 1);
+}
+
+fn days_ago(days: i64) -> Timestamp {
+    SystemClock.now().plus_millis(-days * 86_400_000)
+}
+
+impl Cluster {
+    async fn assert_tls_only(&self) {
+        let members = self.site.lab.hosts().len();
+        self.healthy(members).await;
+        self.issue_client("new").await;
+        until(PATIENCE, "every member accepts TLS clients", async || self.accepts(Some("new")).await == members).await;
+        assert_eq!(self.accepts(None).await, 0);
+    }
+
+    /// A cluster that was rotated to an imported CA, which can issue certificates with past dates.
+    async fn with_old_ca() -> (Self, Authority) {
+        let cluster = Self::adopted("env-tls+fast", 3, 3).await;
+        let ca = Authority::generate("old", days_ago(1000)).expect("a CA");
+        let body =
+            json!({"certificate": ca.pair().certificate, "key": ca.pair().key.expose_secret(), "rotation": true});
+        cluster.put("ca", body).await;
+        cluster.continue_to_end(&cluster.begin_and_wait("rotate_ca").await).await;
+        (cluster, ca)
+    }
+
+    async fn install_certificates(&self, ca: &Authority, issued: Timestamp) {
+        for (index, host) in self.site.lab.hosts().iter().enumerate() {
+            let pair = ca.issue_member(&host.name, std::slice::from_ref(&host.address), issued).expect("issued");
+            self.put_file(index, &format!("{TLS}/ca.pem"), &ca.pair().certificate).await;
+            self.put_file(index, &format!("{TLS}/own.pem"), &pair.certificate).await;
+            self.put_file(index, &format!("{TLS}/own.key"), pair.key.expose_secret()).await;
+        }
+    }
+
+    async fn restart_and_lose_contact(&self) {
+        for host in self.site.lab.hosts() {
+            self.site.lab.exec(host, "systemctl stop etcd && systemctl start --no-block etcd").await;
+        }
+        until(PATIENCE, "the console loses contact", async || self.view().await["leader"].is_null()).await;
+    }
+
+    pub(super) async fn put(&self, path: &str, body: Value) {
+        let path = format!("/clusters/{}/{path}", self.id);
+        let (status, answer) = self.site.app.request(Method::PUT, &path, Some(body)).await;
+        assert!(status.is_success(), "{path}: {status} {answer}");
+    }
+
+    async fn set_auto_renew(&self, enabled: bool) {
+        self.put("auto-renew", json!({"enabled": enabled})).await;
+    }
+
+    /// Restarts the console, waits for the renewal job's first run, and lists all renewals.
+    async fn renewals_after_a_check(&mut self) -> Vec<Value> {
+        self.site.app.kill().await;
+        self.site.app.launch().await;
+        let app = &self.site.app;
+        let result = until_some(PATIENCE, "the renewal job runs", async || {
+            let response = reqwest::Client::new().get(app.url("/metrics")).bearer_auth(app.token()).send().await;
+            let metrics = response.expect("metrics").text().await.expect("text");
+            let (_, rest) = metrics.split_once("quorate_job_last_run_success{name=\"certificate_renewal\"} ")?;
+            rest.chars().next()
+        });
+        assert_eq!(result.await, '1');
+        let operations = app.get("/operations").await;
+        operations.as_array().expect("rows").iter().filter(|row| row["kind"] == "renew_certificates").cloned().collect()
+    }
+}
