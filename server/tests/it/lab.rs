@@ -41,6 +41,7 @@ mod secured;
 mod soak;
 mod soak_drift;
 mod ssh_keys;
+mod tls_operations;
 mod trust;
 mod undo;
 mod unit;
