@@ -425,6 +425,7 @@ impl Operations {
                         tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
                     }
                     self.look_at_units_of(summary.cluster.as_ref()).await;
+                    self.hosts.refresh_facts_after(&summary).await;
                 }
                 if !summary.state.active() || entry.as_ref().is_none_or(|entry| entry.seq == 1) {
                     self.tell_hosts_of(id).await;
