@@ -1,34 +1,48 @@
-//! Refreshes a host's facts after an operation has changed the host.
+//! Refreshes the facts of an operation's hosts when it ends.
 
 use super::history;
 use crate::{
     error::{CoreError, chain},
     hosts::Hosts,
 };
-use quorate_domain::{HostId, host::HostFacts, live::LiveMessage};
+use quorate_domain::{
+    HostId, Timestamp,
+    host::{HostFacts, USUAL_DATA_DIR, USUAL_PORTS},
+    live::LiveMessage,
+    operation::OperationSummary,
+};
+use quorate_remote::facts;
 
 impl Hosts {
-    /// Probes the host in the background. Unlike a check, this writes nothing to the host, because the next operation may
+    /// Probes the hosts in the background. Unlike a check, this writes nothing to them, because the next operation may
     /// already be running. A failure changes nothing: operations often end with a host that is known to be down.
-    pub(crate) fn refresh_facts(&self, id: &HostId) {
-        let (hosts, id) = (self.clone(), id.clone());
-        tokio::spawn(async move {
-            let _turn = hosts.tasks.turn().await;
-            if let Err(error) = hosts.store_fresh_facts(&id).await {
-                tracing::info!(host = %id, error = chain(&error), "cannot refresh the host's facts");
-            }
-        });
+    pub(crate) async fn refresh_facts_after(&self, operation: &OperationSummary) {
+        let ids = self.store.hosts_of_operation(&operation.id).await;
+        let ids = ids.inspect_err(|error| tracing::warn!(error = chain(error), "cannot list an operation's hosts"));
+        for id in ids.unwrap_or_default() {
+            let (hosts, ended) = (self.clone(), operation.updated_at);
+            tokio::spawn(async move {
+                let _turn = hosts.tasks.turn().await;
+                if let Err(error) = hosts.refresh_facts(&id, ended).await {
+                    tracing::info!(host = %id, error = chain(&error), "cannot refresh the host's facts");
+                }
+            });
+        }
     }
 
-    async fn store_fresh_facts(&self, id: &HostId) -> Result<(), CoreError> {
+    async fn refresh_facts(&self, id: &HostId, ended: Timestamp) -> Result<(), CoreError> {
+        let lock = self.tasks.of(id);
+        let _one_at_a_time = lock.lock().await;
+        let Some(old) = self.host_summary(id).await?.facts.filter(|old| old.taken_at <= ended) else { return Ok(()) };
         let host = self.connected(id).await.map_err(CoreError::conflict)?;
-        let fresh = self.gather(&host).await.map_err(|error| CoreError::caused("the host probe failed", error))?;
+        let fresh = facts::gather(&host, USUAL_DATA_DIR, &USUAL_PORTS, self.clock.now()).await;
+        let fresh = fresh.map_err(|error| CoreError::caused("the host probe failed", error))?;
         let mut tx = self.store.begin().await?;
         let before = history::row(&mut tx, id).await?;
-        // A check may have overtaken this probe, or a new address may have cleared the facts.
-        let Some(old) = before.facts.clone().filter(|old| old.taken_at <= fresh.taken_at) else {
+        // A change of address clears the facts, and these would describe the previous machine.
+        if before.facts.is_none() {
             return Ok(tx.rollback().await?);
-        };
+        }
         tx.set_host_facts(id, Some(&HostFacts { disk: old.disk, packages: old.packages, ..fresh })).await?;
         history::tell(&mut tx, &before, "", self.clock.now()).await?;
         tx.commit().await?;
