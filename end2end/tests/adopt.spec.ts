@@ -51,4 +51,29 @@ test("a cluster is adopted from an endpoint, and what was and was not learned is
   expect(running(), "the same process, the same file").toBe(before);
   await expect(page.getByRole("region", { name: "Members", exact: true }).getByRole("rowheader", { name: first.name })).toBeVisible();
   await shotsWideAndNarrow(page, "adopted");
+
+  // A member without a host restricts operations, until the host is set again.
+  const actions = page.getByRole("button", { name: "Actions", exact: true });
+  const dialog = page.getByRole("dialog", { name: "Connection" });
+  const restrictions = page.getByRole("region", { name: "Restrictions" });
+  const setHost = async (label: string) => {
+    await actions.click();
+    await page.getByRole("menuitem", { name: "Connection…" }).click();
+    await dialog.getByLabel(`Host of ${second.name}`).selectOption({ label });
+    await dialog.getByRole("group", { name: second.name }).getByRole("button", { name: "Set host" }).click();
+  };
+  await expect(restrictions).toHaveCount(0);
+  await setHost("None");
+  await expect(page.locator(".restrictions")).toContainText(`cannot manage ${second.name}: its host is not registered`);
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  await actions.click();
+  await expect(page.getByRole("menuitem", { name: /^Enable TLS/ })).toBeDisabled();
+  await shotsWideAndNarrow(page, "restricted");
+  await page.keyboard.press("Escape");
+  await setHost(second.name);
+  await expect(page.locator(".restrictions")).toHaveCount(0);
+  await shotsWideAndNarrow(page, "connection");
+  await dialog.getByLabel("Connection mode").selectOption("ssh");
+  await dialog.getByRole("button", { name: "Verify and save" }).click();
+  await expect(page.getByRole("region", { name: "About" })).toContainText("SSH tunnel");
 });

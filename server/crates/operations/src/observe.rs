@@ -21,7 +21,7 @@ use quorate_etcd::{
     Access, Consistency, EtcdError, ListedMember, MemberClient, MemberEndpoint, MemberList, StatusReply,
 };
 use quorate_store::StoreError;
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, slice::from_ref, time::Duration};
 use tokio::time::timeout;
 
 /// What one member may take to answer.
@@ -89,18 +89,20 @@ impl Planner {
     /// # Errors
     /// In words: no way to its host, or a URL that is none.
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
-        let (reach, url) = match member.loopback {
-            true => (Reach::Ssh, format!("http://{LOOPBACK}:{}", split_url(&member.client_url)?.1)),
-            false => (cluster.reach, member.client_url.clone()),
+        // Release 0.1.0 recorded wildcard addresses.
+        let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
+        let (reach, dialed) = match member.loopback {
+            true => (Reach::Ssh, format!("http://{LOOPBACK}:{}", split_url(&url)?.1)),
+            false => (cluster.reach, url.clone()),
         };
         let host = member.host.clone();
         let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(|e| e.to_string()) });
-        let via = route::via(reach, &url, host).await?;
+        let via = route::via(reach, &dialed, host).await?;
         let access = match &cluster.access {
             Some(id) => self.inventory.access(id).await?,
             None => Access::default(),
         };
-        let endpoint = MemberEndpoint { url: member.client_url.clone(), via, access };
+        let endpoint = MemberEndpoint { url, via, access };
         MemberClient::connect(&endpoint).map_err(|e| e.to_string())
     }
 

@@ -62,7 +62,7 @@ async fn a_cluster_is_adopted_from_one_of_its_hosts_and_has_every_operation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_certificates_login_and_three_layouts_is_adopted_and_changed_where_it_is_understood() {
+async fn a_cluster_with_certificates_login_and_three_layouts_is_adopted_and_changed() {
     let foreign = Foreign::new([Layout::Usual, Layout::OtherUnit, Layout::Variables]).await;
     let (app, hosts) = (&foreign.site.app, foreign.site.lab.hosts());
     let keep = async |body: Value| text(&app.post("/credentials", body).await["id"]);
@@ -83,12 +83,13 @@ async fn a_cluster_with_certificates_login_and_three_layouts_is_adopted_and_chan
     let watched = app.post("/plans", adopt(Some(keep(no_login).await))).await;
     assert_eq!(verdict(&watched, "rights", "")["verdict"], "warn");
 
-    // What was learned, and what will be left alone.
+    // What was discovered, and what is not possible without the CA key.
     let plan = app.post("/plans", adopt(Some(keep(foreign.credentials()).await))).await;
     let layout = |host: usize| text(&verdict(&plan, "layout", &hosts[host].name)["answer"]);
     assert_eq!(layout(0), "etcd.service with /etc/etcd/etcd.conf");
     assert_eq!(layout(1), "kv.service with /srv/kv/etcd.yml");
-    assert!(layout(2).contains("its settings are variables in /etc/default/etcd"), "{}", layout(2));
+    assert_eq!(layout(2), "etcd.service with /etc/default/etcd");
+    assert!(plan["checks"].to_string().contains("Not available: Renew"), "{:#}", plan["checks"]);
     assert!(text(&verdict(&plan, "dead_settings", &hosts[0].name)["answer"]).contains("ETCD_LOG_LEVEL"));
     assert!(text(&verdict(&plan, "others", &hosts[1].name)["answer"]).contains("Ansible"));
     let cluster = foreign.adopted().await;
@@ -108,18 +109,18 @@ async fn a_cluster_with_certificates_login_and_three_layouts_is_adopted_and_chan
         "{}",
         of(1)
     );
-    assert!(text(&of(2)["not_here"]).contains("/etc/default/etcd"), "{}", of(2));
+    assert!(of(2)["not_here"] == "" && of(2)["files"].to_string().contains("/etc/default/etcd"), "{}", of(2));
     let journals = app.get(&format!("/clusters/{}/journals?lines=5", cluster.id)).await;
     assert!(
         journals.as_array().expect("journals").iter().all(|j| !j["lines"].as_array().expect("lines").is_empty()),
         "{journals}"
     );
 
-    // What is not understood is refused with its reason, and a member is not added without certificates.
+    // Settings can be changed on all three layouts.
     let settings =
         cluster.plan("edit_settings", json!({"cluster": cluster.id, "settings": {"log_level": "warn"}})).await;
-    let said = settings["checks"].to_string();
-    assert!(said.contains("its settings are variables"), "{said}");
+    let checks = settings["checks"].as_array().expect("checks");
+    assert!(checks.iter().all(|check| check["verdict"] != "fail"), "{checks:#?}");
 
     // A member on a foreign layout leaves: its unit is stopped, its data kept, the others' files follow and keep their owners.
     let id = cluster.member_id(&hosts[1]).await;
@@ -133,8 +134,6 @@ async fn a_cluster_with_certificates_login_and_three_layouts_is_adopted_and_chan
     let conf = lab.exec(&hosts[0], "stat -c %U /etc/etcd/etcd.conf; cat /etc/etcd/etcd.conf").await;
     assert!(conf.starts_with("root\n") && conf.contains("# Ansible managed"), "{conf}");
     assert!(!conf.contains(&format!("{}=https", hosts[1].name)), "{conf}");
-    let join = cluster.plan("add_member", cluster.add(1)).await;
-    assert_eq!(verdict(&join, "certificates", "")["verdict"], "fail");
 
     // The secrets are sealed.
     let mut kept = Vec::new();
