@@ -12,6 +12,7 @@ mod brought;
 mod claims;
 mod cluster;
 mod company_hosts;
+mod connection;
 mod crash;
 mod dnf;
 mod downloads;

@@ -123,7 +123,8 @@ impl Clusters {
 impl Endpoints for Clusters {
     async fn endpoint(&self, cluster: &ClusterRecord, member: &MemberAddress) -> Result<MemberEndpoint, String> {
         let recorded = cluster.members.iter().find(|recorded| recorded.name == member.name);
-        let url = client_url(&member.client_urls, &[], recorded.map(|recorded| recorded.client_url.as_str()));
+        let peer_urls = recorded.map(|recorded| std::slice::from_ref(&recorded.peer_url)).unwrap_or_default();
+        let url = client_url(&member.client_urls, peer_urls, recorded.map(|recorded| recorded.client_url.as_str()));
         let url = url.ok_or("the member has not started yet and has no client URL")?;
         let host = member.host.as_ref().map(|host| self.hosts.connected(host));
         let via = quorate_operations::route::via(cluster.reach, &url, host).await?;
