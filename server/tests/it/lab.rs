@@ -9,6 +9,7 @@ mod bad_hosts;
 mod bad_installs;
 mod bad_members;
 mod brought;
+mod certificates;
 mod claims;
 mod cluster;
 mod company_hosts;

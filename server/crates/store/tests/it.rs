@@ -8,6 +8,8 @@ mod approvals;
 #[path = "it/audit_chain.rs"]
 mod audit_chain;
 #[cfg(test)]
+#[path = "it/certificates.rs"]
+mod certificates;
 #[path = "it/claims.rs"]
 mod claims;
 #[cfg(test)]

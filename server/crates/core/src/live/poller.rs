@@ -410,7 +410,10 @@ impl Poller {
         }
         if std::mem::replace(&mut self.reconnects, inputs.reconnects) != inputs.reconnects {
             for line in &mut self.lines {
-                line.link = Arc::new(Link::new(address(&line.seat.known), self.record.clone(), self.endpoints.clone()));
+                let known = &mut line.seat.known;
+                let same = |m: &&ClusterMemberRecord| known.peer_urls.contains(&m.peer_url) || m.name == known.name;
+                known.host = self.record.members.iter().find(same).and_then(|member| member.host.clone());
+                line.link = Arc::new(Link::new(address(known), self.record.clone(), self.endpoints.clone()));
             }
         }
         let seats: Vec<Seat> =
