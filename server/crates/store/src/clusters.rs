@@ -240,6 +240,7 @@ impl Tx {
         let result = async {
             self.delete_key_rules_of(id).await?;
             self.delete_notes_of(id).await?;
+            self.delete_certificates(id).await?;
             self.delete_open_approvals_of(id).await?;
             let query = sqlx::query("DELETE FROM clusters WHERE id = ?").bind(id.as_str());
             self.change(query, "removing a cluster", || StoreError::not_found("cluster", id)).await

@@ -65,8 +65,10 @@ impl Operations {
         let (mut tx, now) = (self.store.begin().await?, self.clock.now());
         let mut secret = None;
         if !replaced.is_empty() {
-            // The ID stays the same, so that a paused operation continues with the new credentials.
-            let id = secret.insert(record.access.clone().unwrap_or_else(|| SecretId::from_random(self.random())));
+            // The ID stays the same unless it is shared, so that a paused operation continues with the new credentials.
+            let shared = tx.clusters().await?.iter().any(|other| other.id != *id && other.access == record.access);
+            let own = record.access.clone().filter(|_| !shared);
+            let id = secret.insert(own.unwrap_or_else(|| SecretId::from_random(self.random())));
             tx.put_secret(id, CLUSTER_ACCESS, &material.to_text(), now).await?;
         }
         tx.set_cluster_connection(id, reach, secret.as_ref()).await?;
