@@ -60,7 +60,7 @@ fn source_options() -> Vec<(String, String)> {
         option("download", "Download on each host"),
         option("push", "Download and verify on the console, then upload (for offline hosts)"),
         option("package", "Install and pin with the package manager (apt, dnf)"),
-        option("installed", "Use the existing binaries in /usr/bin"),
+        option("installed", "Use the binaries that are already on the host"),
     ]
 }
 
@@ -79,16 +79,23 @@ fn reach(value: &str) -> Reach {
 struct SourceFields {
     source: RwSignal<String>,
     download_url: RwSignal<String>,
+    /// Whether the empty choice is offered.
+    automatic: bool,
 }
 
 impl SourceFields {
     /// Downloaded by each host, from the console's own setting.
     fn new() -> Self {
-        Self { source: RwSignal::new("download".into()), download_url: RwSignal::new(String::new()) }
+        Self { source: RwSignal::new("download".into()), download_url: RwSignal::new(String::new()), automatic: false }
     }
 
-    fn source(self) -> BinarySource {
-        source(&self.source.read_untracked())
+    /// Starts with the empty choice, which leaves the source to the planner.
+    fn for_new_members() -> Self {
+        Self { source: RwSignal::new(String::new()), automatic: true, ..Self::new() }
+    }
+
+    fn source(self) -> Option<BinarySource> {
+        self.source.with_untracked(|value| (!value.is_empty()).then(|| source(value)))
     }
 
     fn download_url(self) -> String {
@@ -101,8 +108,10 @@ impl SourceFields {
             view! { <Field label="Download URL" name="download_url" mono=true value=self.download_url error=task.field("download_url") hint="Leave empty to use the console's default. A mirror must use the upstream directory layout."/> }
                 .boxed()
         };
+        let automatic = self.automatic.then(|| option("", "Like the other members (package or download)"));
+        let options: Vec<(String, String)> = automatic.into_iter().chain(source_options()).collect();
         view! {
-            <Select label="Binaries" name="source" value=self.source options=source_options()/>
+            <Select label="Binaries" name="source" value=self.source options=options/>
             {move || brings.get().then(&url)}
         }
         .boxed()

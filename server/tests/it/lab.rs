@@ -23,6 +23,8 @@ mod forget;
 mod host_directory;
 mod host_tasks;
 mod install;
+mod install_tls;
+mod join;
 mod journals;
 mod jump;
 mod keys;

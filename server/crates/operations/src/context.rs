@@ -123,6 +123,11 @@ pub trait Inventory: Send + Sync {
     /// The cluster is unknown, or the store failed.
     async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String>;
 
+    /// Why a new snapshot schedule would have no working storage, if so.
+    async fn backup_storage_problem(&self) -> Option<String> {
+        None
+    }
+
     /// Returns when the status that the console shows for a cluster reflects all changes so far.
     async fn refresh_status(&self, _id: &ClusterId) {}
 

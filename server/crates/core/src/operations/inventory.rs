@@ -174,6 +174,14 @@ impl Inventory for ConsoleInventory {
         Ok(())
     }
 
+    async fn backup_storage_problem(&self) -> Option<String> {
+        match self.0.backups.sound_vault().await {
+            Ok(row) if row.vault.problem.is_empty() => None,
+            Ok(row) => Some(format!("backup storage {} has an error: {}", row.vault.name, row.vault.problem)),
+            Err(_) => Some("no backup storage is available".into()),
+        }
+    }
+
     async fn refresh_status(&self, id: &ClusterId) {
         let Ok(live) = self.0.live() else { return };
         live.synchronize(id).await;
