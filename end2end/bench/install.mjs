@@ -1,4 +1,4 @@
-// install: from "Run" to done for three fresh hosts, against the guide's procedure as a parallel shell script on the same hosts.
+// install: from "Run" to done for three fresh hosts, with and without TLS, against a parallel shell script on the same hosts.
 
 import { spawnSync } from "node:child_process";
 import { median, report, withConsole } from "../lib/bench.mjs";
@@ -9,18 +9,18 @@ const ROUNDS = Number(process.env.ROUNDS ?? 5);
 const NUMBERS = [1, 2, 3];
 
 /** One install by the console: seconds from the start it recorded to the end it recorded. */
-function byConsole() {
+function byConsole(scheme) {
   lab(["wipe", ...NUMBERS]);
   return withConsole(NUMBERS, async ({ api, hosts }) => {
-    const { summary } = await api.install("bench", hosts);
+    const { summary } = await api.install("bench", hosts, { scheme });
     return (summary.updated_at - summary.started_at) / 1000;
   });
 }
 
 /** One install by the shell script, on the same hosts. */
-function byScript() {
+function byScript(scheme) {
   lab(["wipe", ...NUMBERS]);
-  const cluster = NUMBERS.map((number) => `lab${number}=http://${addressOf(number)}:2380`).join(",");
+  const cluster = NUMBERS.map((number) => `lab${number}=${scheme}://${addressOf(number)}:2380`).join(",");
   const words = [`${TOP}end2end/lab/install-by-hand.sh`, "bench", "new", cluster, ...NUMBERS.map(String)];
   const [program, ...args] = process.getuid() === 0 ? words : ["sudo", "-n", "env", `LAB_DIR=${process.env.LAB_DIR}`, ...words];
   const begun = performance.now();
@@ -29,13 +29,17 @@ function byScript() {
   return (performance.now() - begun) / 1000;
 }
 
-const ours = [], script = [];
-for (let round = 1; round <= ROUNDS; round += 1) {
-  ours.push(await byConsole());
-  script.push(byScript());
-  console.log(`install: round ${round} of ${ROUNDS}: console ${ours.at(-1).toFixed(2)} s, script ${script.at(-1).toFixed(2)} s`);
+const rows = [];
+for (const [scheme, name] of [["http", "install of 3 members"], ["https", "install of 3 members with mutual TLS"]]) {
+  const ours = [], script = [];
+  for (let round = 1; round <= ROUNDS; round += 1) {
+    ours.push(await byConsole(scheme));
+    script.push(byScript(scheme));
+    console.log(`install: ${scheme}, round ${round} of ${ROUNDS}: console ${ours.at(-1).toFixed(2)} s, script ${script.at(-1).toFixed(2)} s`);
+  }
+  rows.push({
+    name, unit: "s", value: median(ours), samples: ROUNDS,
+    baseline_name: "parallel shell script", baseline: median(script), ratio_goal: 1.0,
+  });
 }
-report("install", [{
-  name: "install of 3 members", unit: "s", value: median(ours), samples: ROUNDS,
-  baseline_name: "parallel shell script", baseline: median(script), ratio_goal: 1.2,
-}]);
+report("install", rows);

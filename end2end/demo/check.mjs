@@ -6,6 +6,11 @@ import { sessionCookie } from "../lib/console.mjs";
 import { onHost } from "../lib/lab.mjs";
 import { SAMPLE_KEYS } from "./sample.mjs";
 
+const TLS = "/etc/etcd/tls";
+const ETCDCTL = `etcdctl --endpoints=https://localhost:2379 --cacert=${TLS}/ca.crt`;
+/** Runs etcdctl on a member's host with that member's certificate. */
+const etcdctl = (number, words) => onHost(number, `${ETCDCTL} --cert=${TLS}/member.crt --key=${TLS}/member.key ${words}`);
+
 /** Checks the running demo and prints each fact; throws at the first that is not so. */
 export async function check(api, url, login) {
   const fact = (text) => console.log(`  ✔ ${text}`);
@@ -26,18 +31,20 @@ export async function check(api, url, login) {
   }
   fact(`cluster demo: 3 healthy voting members run etcd 3.5.16, and ${leader.name} is the leader`);
 
-  const listed = JSON.parse(onHost(1, "etcdctl member list -w json --hex"));
+  const listed = JSON.parse(etcdctl(1, "member list -w json --hex"));
   assert.deepEqual(listed.members.map((m) => m.ID).sort(), view.members.map((m) => m.id).sort());
   fact("etcdctl on lab1 lists the same three members");
-  onHost(1, "etcdctl put quorate-demo-check yes");
+  assert.throws(() => onHost(1, `${ETCDCTL} --command-timeout=1s member list 2>&1`));
+  fact("etcd refuses a client without a certificate");
+  etcdctl(1, "put quorate-demo-check yes");
   for (const number of [1, 2, 3]) {
-    assert.match(onHost(number, "etcdctl get --print-value-only quorate-demo-check"), /yes/);
+    assert.match(etcdctl(number, "get --print-value-only quorate-demo-check"), /yes/);
     assert.match(onHost(number, "systemctl is-enabled etcd"), /enabled/);
   }
-  onHost(1, "etcdctl del quorate-demo-check");
+  etcdctl(1, "del quorate-demo-check");
   fact("a key written on lab1 is readable on lab2 and lab3, and etcd is enabled on all three");
 
-  const { kvs = [] } = JSON.parse(onHost(2, "etcdctl get / --prefix -w json"));
+  const { kvs = [] } = JSON.parse(etcdctl(2, "get / --prefix -w json"));
   const decode = (base64) => Buffer.from(base64, "base64").toString();
   assert.deepEqual(new Map(kvs.map(({ key, value }) => [decode(key), decode(value)])), SAMPLE_KEYS);
   fact(`etcdctl on lab2 returns the ${SAMPLE_KEYS.size} sample keys and their values`);

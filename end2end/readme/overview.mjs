@@ -17,6 +17,7 @@ try {
   await page.getByRole("link", { name: "demo", exact: true }).click();
   await page.getByText("Healthy: 3 of 3 voters").waitFor();
   await page.locator(".link-live").waitFor({ state: "attached" });
+  await page.getByRole("group", { name: "Available hosts" }).waitFor();
   await page.screenshot({ path: `${TOP}end2end/readme/overview.png` });
 } finally {
   await browser.close();

@@ -1,6 +1,6 @@
 // Journey: the main job. From the wizard over the reviewed plan and the run to a healthy cluster on screen.
 import { expect, refusal, test, type LabHost } from "./fixtures";
-import { MIRROR, onHost } from "../lib/lab.mjs";
+import { MIRROR, labAsync, onHost } from "../lib/lab.mjs";
 import { expectOutcome, expectSameDocument, live, logIn, markDocument, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 import type { Page } from "@playwright/test";
 
@@ -59,6 +59,7 @@ test("the hosts' package managers are a source too @soak", async ({ page, consol
   await open(page, "/clusters/install");
   await page.getByLabel("Cluster name").fill("packaged");
   await expect(page.getByLabel("Download URL")).toBeVisible();
+  await page.getByRole("checkbox", { name: "Use mutual TLS" }).uncheck();
   await page.getByLabel("Binaries").selectOption("package");
   await expect(page.getByLabel("Download URL")).toHaveCount(0);
   await expect(page.getByText("Select hosts first")).toBeVisible();
@@ -70,13 +71,14 @@ test("the hosts' package managers are a source too @soak", async ({ page, consol
   await review(page);
   await expect(page.getByRole("heading", { level: 2, name: "Install packaged: 3 members, etcd 3.5.16" })).toBeVisible({ timeout: 30_000 });
   await expect(page.getByText(/Do not purge the package/)).toBeVisible();
+  await expect(page.getByText(/plain HTTP\. Anyone who can reach port 2379 or 2380/)).toBeVisible();
   const packages = page.getByRole("list", { name: "Steps" }).locator(".step", { hasText: "with the package manager" });
   await packages.locator("summary", { hasText: "Details" }).click();
   await expect(packages).toContainText("etcd-server=3.5.16-4 etcd-client=3.5.16-4");
   await expect(page.getByRole("button", { name: "Install", exact: true })).toBeEnabled();
 });
 
-test("a cluster is installed: wizard, plan, password, run, overview", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
+test("a cluster is installed with TLS: wizard, plan, password, run, overview", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(...refusal(401, "/rpc/"), ...refusal(403, "/rpc/"), ...refusal(422, "/rpc/"), ...refusal(400, "/rpc/"));
   await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await logIn(page, server.logins.admin);
@@ -93,13 +95,15 @@ test("a cluster is installed: wizard, plan, password, run, overview", async ({ p
   await expect(page.locator(".choice", { hasText: "3.5.30" }).filter({ hasText: "recommended" })).toHaveCount(1);
   await expect(page.getByRole("radio", { name: "3.5.16" })).toBeChecked();
   await expect(page.getByRole("checkbox", { name: "Take a snapshot every day" })).toBeChecked();
+  await expect(page.getByRole("checkbox", { name: "Use mutual TLS" })).toBeChecked();
   await shotsWideAndNarrow(page, "install-wizard");
   await review(page);
 
   // The plan: what, which checks, which warnings, each command and each file.
   await expect(page.getByRole("heading", { level: 2, name: "Install demo: 3 members, etcd 3.5.16" })).toBeVisible({ timeout: 30_000 });
   await expect(page.getByText("can be rolled back at any step")).toBeVisible();
-  await expect(page.getByText(/plain HTTP\. Anyone who can reach port 2379 or 2380/)).toBeVisible();
+  await expect(page.getByText("Clients need a certificate from the cluster's CA.")).toBeVisible();
+  await expect(page.getByText(/plain HTTP/)).toHaveCount(0);
   await expect(page.getByText(/etcd 3\.5\.16 \(.*\): /).first()).toBeVisible();
   await expect(page.getByRole("heading", { level: 3, name: /Checks .*\d+ passed/ })).toBeVisible();
   const steps = page.getByRole("list", { name: "Steps" }).locator(".step");
@@ -160,12 +164,30 @@ test("a cluster is installed: wizard, plan, password, run, overview", async ({ p
   await expect(members.getByRole("cell", { name: "Healthy" })).toHaveCount(3);
   await expect(members.getByText("leader", { exact: true })).toHaveCount(1);
   await expect(members.getByRole("cell", { name: "active", exact: true })).toHaveCount(3);
-  for (const host of wipedHosts) await expect(members).toContainText(`http://${host.address}:2380`);
-  await expect(page.getByText("TLS is not enabled. Anyone who can reach")).toBeVisible();
+  for (const host of wipedHosts) await expect(members).toContainText(`https://${host.address}:2380`);
+  await expect(page.getByText("TLS is not enabled. Anyone who can reach")).toHaveCount(0);
   const { id } = await server.api.healthy("demo");
   expect(await server.api.list(`/clusters/${id}/schedules`)).toMatchObject([{ given: { cron: "0 2 * * *", time_zone: "UTC", enabled: true } }]);
 
   // The console's own answer for hosts that are in use now.
   await open(page, "/clusters/install");
   await expect(page.getByText("already in a cluster")).toHaveCount(3);
+});
+
+test("the overview offers only the spare hosts that are reachable @soak", async ({ page, console: server, wipedHosts }) => {
+  const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
+  await server.api.install("demo", hosts.slice(0, 1), { scheme: "https" });
+  const { id } = await server.api.healthy("demo", 1);
+  const [, spare, lost] = wipedHosts;
+  await logIn(page, server.logins.admin);
+  const offers = page.getByRole("group", { name: "Available hosts" }).getByRole("link");
+  await page.getByRole("link", { name: "demo", exact: true }).click();
+  await expect(offers).toHaveCount(2, { timeout: 30_000 });
+  await labAsync(["kill", lost.number]);
+  try {
+    await open(page, `/clusters/${id}`);
+    await expect(offers).toHaveText([`Add ${spare.name}`], { timeout: 30_000 });
+  } finally {
+    await labAsync(["start", lost.number]);
+  }
 });

@@ -78,6 +78,7 @@ test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ 
   await expect(page.getByLabel("Cluster name")).toHaveValue("demo-restored");
   await expect(page.getByRole("radio", { name: "Do not bump" })).toBeChecked();
   await page.getByRole("checkbox", { name: wipedHosts[1].name }).check();
+  await page.getByRole("checkbox", { name: "Use mutual TLS" }).uncheck();
   await page.getByLabel("Download URL").fill(MIRROR);
   await shotsWideAndNarrow(page, "restore-new");
   // Problems of the install stand at its fields.

@@ -6,7 +6,7 @@ mod live;
 mod many;
 mod rows;
 
-pub(crate) use live::{as_shown, live_hosts};
+pub(crate) use live::{as_shown, live_hosts, reachable_hosts};
 pub(crate) use rows::host_state;
 
 use crate::{

@@ -39,6 +39,13 @@ pub(crate) async fn some_hosts(ids: Vec<HostId>) -> Result<Vec<HostSummary>, App
     Ok(console.hosts.listed_hosts(&permit, Some(&ids)).await?)
 }
 
+/// Those of these hosts that answer over SSH now.
+#[server(prefix = "/rpc", endpoint = "reachable_hosts", protocol = Wire)]
+pub(crate) async fn reachable_hosts(ids: Vec<HostId>) -> Result<Vec<HostId>, AppError> {
+    let (console, permit) = permitted::<act::CheckHosts>().await?;
+    Ok(console.hosts.reachable(&permit, &ids).await)
+}
+
 /// How far the look at many hosts is.
 #[server(prefix = "/rpc", endpoint = "host_sweep", protocol = Wire)]
 pub(crate) async fn sweep() -> Result<HostSweep, AppError> {

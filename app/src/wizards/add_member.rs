@@ -59,7 +59,7 @@ fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, wanted: &str) -> AnyView 
         params: StoredValue::new(AddMemberParams::new(view.id.clone(), [])),
         voters: view.members.iter().filter(|m| m.role == MemberRole::Voter).count(),
         choice: HostChoice::new(hosts, task, usize::MAX, freed),
-        source: SourceFields::new(),
+        source: SourceFields::for_new_members(),
         learner: RwSignal::new(false),
         restart: RwSignal::new(false),
         task,
@@ -122,7 +122,7 @@ fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, cluster: &str) -> Any
             </section>
             <section class="panel" aria-label="Options">
                 <h2>"Options"</h2>
-                <p class="muted">"Each new member uses the cluster’s version and settings. It joins as a learner and is \
+                <p class="muted">"Each new member copies the version, settings and layout of an existing member. It joins as a learner and is \
                  promoted when it has caught up."</p>
                 {form.source.view(t)}
                 <CheckBox label="Leave as learner" name="learner" value=form.learner/>

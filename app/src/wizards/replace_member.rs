@@ -62,7 +62,7 @@ fn wizard(
         cluster: StoredValue::new(view.id.clone()),
         member: member.id,
         choice: HostChoice::new(hosts, task, 1, freed),
-        source: SourceFields::new(),
+        source: SourceFields::for_new_members(),
         task,
     };
     let name = member.name.clone();

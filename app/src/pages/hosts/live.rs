@@ -1,10 +1,10 @@
 //! The list of hosts, kept right by the stream. Invariant: what changes is read once for all that changed in the same moment, however
 //! many hosts the console looks at meanwhile.
 
-use crate::{live::Live, rpc};
+use crate::{live::Live, rpc, session::Session};
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
-    HostId,
+    Action, HostId,
     host::{HostSummary, Trust},
     live::LiveMessage,
 };
@@ -30,6 +30,35 @@ pub(crate) fn live_hosts(hosts: Vec<HostSummary>) -> RwSignal<Vec<HostSummary>> 
     };
     live.keep_current(move || gather(all, stale, None), apply);
     all
+}
+
+/// The hosts that are `wanted` and answer over SSH. They are tested again after each change of a host.
+pub(crate) fn reachable_hosts(wanted: fn(&HostSummary) -> bool) -> Signal<Vec<HostSummary>> {
+    if !Session::get().may(Action::CheckHosts) {
+        return Signal::stored(Vec::new());
+    }
+    let (all, reachable) = (live_hosts(Vec::new()), RwSignal::new(Vec::<HostId>::new()));
+    let latest = StoredValue::new(0_u32);
+    Effect::new(move |_| {
+        let ids: Vec<HostId> =
+            all.with(|all| all.iter().filter(|host| wanted(host)).map(|host| host.id.clone()).collect());
+        if ids.is_empty() {
+            return;
+        }
+        latest.update_value(|number| *number += 1);
+        let number = latest.get_value();
+        spawn_local(async move {
+            if let Ok(found) = rpc::many_hosts::reachable_hosts(ids).await
+                && latest.try_get_value() == Some(number)
+            {
+                reachable.set(found);
+            }
+        });
+    });
+    Signal::derive(move || {
+        let shown = |host: &&HostSummary| wanted(host) && reachable.with(|ids| ids.contains(&host.id));
+        all.with(|all| all.iter().filter(shown).cloned().collect())
+    })
 }
 
 /// Notes that one host has to be read again, or all. `stale` is none while no reading is due or under way.

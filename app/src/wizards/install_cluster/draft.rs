@@ -3,6 +3,7 @@
 
 use crate::wizards::{self, MIB};
 use quorate_domain::{
+    cluster::Scheme,
     install::{InstallMember, InstallParams},
     operation::OperationKind,
     plan::PlanRequest,
@@ -29,10 +30,11 @@ pub(in crate::wizards) struct Draft {
     pub(super) election: String,
     pub(super) snapshot_count: String,
     pub(super) daily_backup: bool,
+    pub(super) tls: bool,
 }
 
 impl Draft {
-    /// The defaults, with the newest version that is offered and a daily backup.
+    /// The defaults, with the newest version that is offered, a daily backup and TLS.
     pub(super) fn new() -> Self {
         let p = InstallParams::new("", Vec::new());
         Self {
@@ -52,6 +54,7 @@ impl Draft {
             election: p.election_millis.to_string(),
             snapshot_count: String::new(),
             daily_backup: true,
+            tls: true,
         }
     }
 
@@ -70,6 +73,7 @@ impl Draft {
         params.source = wizards::source(&self.source);
         params.reach = wizards::reach(&self.reach);
         params.daily_backup = self.daily_backup;
+        params.scheme = if self.tls { Scheme::Https } else { Scheme::Http };
         self.download_url.trim().clone_into(&mut params.download_url);
         self.data_dir.trim().clone_into(&mut params.data_dir);
         self.token.trim().clone_into(&mut params.token);
@@ -123,7 +127,7 @@ mod tests {
         assert_eq!((params.name.as_str(), params.members.len()), ("demo", 3));
         assert_eq!(Some(&params.version), OFFERED.first());
         let defaults = InstallParams::new("demo", params.members.clone());
-        let same = InstallParams { version: params.version, daily_backup: true, ..defaults };
+        let same = InstallParams { version: params.version, daily_backup: true, scheme: Scheme::Https, ..defaults };
         assert_eq!(params, same, "everything else is the domain's default");
     }
 
@@ -143,12 +147,12 @@ mod tests {
         let mut draft = draft();
         (draft.source, draft.reach, draft.quota_mib) = ("push".into(), "ssh".into(), "512".into());
         draft.snapshot_count = "5000".into();
-        draft.daily_backup = false;
+        (draft.daily_backup, draft.tls) = (false, false);
         let request = draft.request().expect("valid");
         assert_eq!(request.kind, "install_cluster");
         let back: InstallParams = serde_json::from_value(request.params).expect("params");
         assert_eq!((back.source, back.reach), (BinarySource::Push, Reach::Ssh));
         assert_eq!((back.quota.0, back.snapshot_count), (512 * MIB, Some(5000)));
-        assert!(!back.daily_backup);
+        assert_eq!((back.daily_backup, back.scheme), (false, Scheme::Http));
     }
 }

@@ -40,6 +40,7 @@ pub(in crate::wizards) struct Form {
     election: RwSignal<String>,
     snapshot_count: RwSignal<String>,
     daily_backup: RwSignal<bool>,
+    tls: RwSignal<bool>,
     pub(in crate::wizards) task: Task,
 }
 
@@ -66,6 +67,7 @@ impl Form {
             election: RwSignal::new(d.election),
             snapshot_count: RwSignal::new(d.snapshot_count),
             daily_backup: RwSignal::new(d.daily_backup),
+            tls: RwSignal::new(d.tls),
             task,
         }
     }
@@ -89,6 +91,7 @@ impl Form {
             election: self.election.get_untracked(),
             snapshot_count: self.snapshot_count.get_untracked(),
             daily_backup: self.daily_backup.get_untracked(),
+            tls: self.tls.get_untracked(),
         }
     }
 }
@@ -125,6 +128,7 @@ pub(in crate::wizards) fn view(form: Form, first: AnyView, submit: Callback<()>)
                 {form.source.view(t)}
                 {version_choice(form)}
             </section>
+            {security(form)}
             {backups(form)}
             <details class="panel" open=move || folded.get()>
                 <summary><h2>"Advanced"</h2><span class="muted">"ports, data directory and tuning"</span></summary>
@@ -136,6 +140,17 @@ pub(in crate::wizards) fn view(form: Form, first: AnyView, submit: Callback<()>)
             </p>
             <div class="form-actions"><Button label="Review the plan" look=Look::Primary submit=true busy=t.busy/></div>
         </form>
+    }
+    .boxed()
+}
+
+fn security(form: Form) -> AnyView {
+    view! {
+        <section class="panel" aria-label="Security">
+            <h2>"Security"</h2>
+            <CheckBox label="Use mutual TLS" name="tls" value=form.tls/>
+            <p class="field-hint">"The cluster gets its own CA. Each client needs a certificate, which you issue on the cluster's Security tab."</p>
+        </section>
     }
     .boxed()
 }

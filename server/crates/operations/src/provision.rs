@@ -2,15 +2,17 @@
 //! (`survey`, `reach`, `release`) changes nothing; the lanes are pure and the guide's result on the host, and what they
 //! replace comes back at undo. What the members are to each other (`initial-cluster`, when each starts) is the kind's.
 
+mod blueprint;
 mod lanes;
 mod reach;
 mod release;
 mod survey;
 
+pub(crate) use blueprint::{Blueprint, Directory};
 pub(crate) use lanes::{Provision, Site};
-pub(crate) use reach::client_way;
+pub(crate) use reach::{End, client_way, peer_way};
 pub(crate) use release::{Resolved, resolve};
-pub(crate) use survey::{Survey, Surveyed, look};
+pub(crate) use survey::{Survey, Surveyed, gather, look, own_address, ownership};
 
 use crate::{context::Planner, error::PlanError, plan::Login};
 use quorate_domain::{
@@ -41,7 +43,7 @@ pub(crate) fn fill_in(members: &mut [InstallMember], hosts: &[HostSummary], surv
             member.name.clone_from(&host.name);
         }
         if member.address.is_empty() {
-            member.address = seen.own_address(host);
+            member.address = own_address(host, seen.facts.as_ref().ok());
         }
     }
 }

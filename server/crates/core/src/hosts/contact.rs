@@ -8,13 +8,20 @@ use crate::{
     hosts::Hosts,
     permit::{Permit, act},
 };
+use futures::future::join_all;
 use quorate_domain::{
     HostId, Problem, ProblemKind,
     audit::AuditOutcome,
     host::{Contact, HostFacts, HostKey, HostSummary, KeyPlaced, Trust, USUAL_DATA_DIR, USUAL_PORTS},
 };
-use quorate_remote::{Command, RemoteError, disk, facts, packages};
+use quorate_remote::{Command, Host, RemoteError, disk, facts, packages};
 use secrecy::SecretString;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The limits of [`Hosts::reachable`], which a page waits for.
+const PING: Duration = Duration::from_secs(5);
+const MOST_PINGED: usize = 16;
 
 impl Hosts {
     /// Logs in to a trusted host with a password, once, and puts the console's public key into the login's authorized_keys.
@@ -41,9 +48,9 @@ impl Hosts {
             .await?;
         let placed = placed.map_err(|error| match error {
             RemoteError::PasswordRefused { .. } | RemoteError::Invalid { .. } => {
-                Problem::field("password", error.to_string())
+                Problem::field("password", error.beside(&row.name))
             }
-            error => Problem::new(ProblemKind::Unreachable, error.to_string()),
+            error => Problem::new(ProblemKind::Unreachable, error.beside(&row.name)),
         })?;
         self.look_again(id);
         Ok(placed)
@@ -76,6 +83,17 @@ impl Hosts {
         self.audit.record(AuditDraft::by(permit.actor(), "host.check", &row.name)).await?;
         let host = self.look_and_note(id).await?;
         self.shown_to(permit.actor(), host).await
+    }
+
+    /// Those of `ids` that answer over SSH now. A host's row has only the result of its last check.
+    pub async fn reachable(&self, _permit: &Permit<act::CheckHosts>, ids: &[HostId]) -> Vec<HostId> {
+        let answers = join_all(ids.iter().take(MOST_PINGED).map(|id| timeout(PING, self.answers(id)))).await;
+        ids.iter().zip(answers).filter(|(_, answer)| *answer == Ok(true)).map(|(id, _)| id.clone()).collect()
+    }
+
+    async fn answers(&self, id: &HostId) -> bool {
+        let Ok(host) = self.connected(id).await else { return false };
+        host.run_ok(Command::new(["true"])).await.is_ok()
     }
 
     pub(super) async fn look_and_note(&self, id: &HostId) -> Result<HostSummary, CoreError> {
@@ -113,7 +131,8 @@ impl Hosts {
                 tx.set_host_contact(id, &Contact::Ok { at: now }).await?;
                 None
             }
-            Err(LookError { mut reason, on_the_way, .. }) => {
+            Err(LookError { reason, on_the_way, .. }) => {
+                let mut reason = quorate_remote::beside(&row.name, reason);
                 if let (true, Some(jump)) = (on_the_way, &row.jump) {
                     self.look_again(jump);
                 }
@@ -139,6 +158,11 @@ impl Hosts {
         }
     }
 
+    /// The facts of a host, without disk latency and packages.
+    pub(super) async fn gather(&self, host: &Host) -> Result<HostFacts, RemoteError> {
+        facts::gather(host, USUAL_DATA_DIR, &USUAL_PORTS, self.clock.now()).await
+    }
+
     async fn look_at(&self, id: &HostId) -> Result<HostFacts, LookError> {
         let target = self.target(id).await.map_err(LookError::because)?;
         let pool = self.pool().map_err(|e| LookError::because(e.to_string()))?;
@@ -154,7 +178,7 @@ impl Hosts {
             }
             asked => drop(asked?),
         }
-        let mut facts = facts::gather(&host, USUAL_DATA_DIR, &USUAL_PORTS, self.clock.now()).await?;
+        let mut facts = self.gather(&host).await?;
         // A disk that takes no write (full, read-only) is no reason to lose everything else that the host said.
         facts.disk = match disk::measure(&host, USUAL_DATA_DIR).await {
             Ok(disk) => disk,

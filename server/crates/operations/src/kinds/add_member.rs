@@ -30,7 +30,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AddMemberParams) -> Resu
     }
     let wish = JoinRequest {
         members: &mut params.members,
-        source: params.source.clone(),
+        source: &mut params.source,
         download_url: &mut params.download_url,
         token: &params.token,
         leaving: &[],
@@ -46,7 +46,7 @@ fn compose(scene: &PlanningContext, params: &AddMemberParams, joining: &Joining)
      first";
     plan.checks.push(scene.ruling("", &Change::AddLearner, advice));
     plan.checks.extend(joining.checks.iter().cloned());
-    plan.warnings = joining.warnings().to_vec();
+    plan.warnings.clone_from(&joining.warnings);
     if params.leave_as_learner {
         plan.notes.push("A learner does not vote or serve clients. You can promote it later.".into());
     } else {

@@ -4,11 +4,12 @@
 //! what the survey found. Facts come from `survey`, the steps from `steps`; only the order and the words are here.
 
 use crate::{
+    certificates,
     context::Planner,
     effect::{ClusterTarget, MemberTarget},
     error::PlanError,
     plan::Plan,
-    provision::{self, Provision, Resolved, Survey, login, same_machine},
+    provision::{self, Blueprint, Provision, Resolved, Survey, login, same_machine},
 };
 use quorate_domain::{
     cluster::Scheme,
@@ -16,13 +17,14 @@ use quorate_domain::{
     install::{BinarySource, InstallParams},
     names::url_host,
     operation::OperationKind,
+    plan::{Check, Verdict},
     quorum::Tolerance,
     version::Severity,
 };
 
 mod steps;
 
-pub(super) use steps::{agreement, existing_conf, registration, verify};
+pub(super) use steps::{agreement, certificate_authority, registration, verify, write_files};
 
 const KIND: OperationKind = OperationKind::InstallCluster;
 
@@ -31,6 +33,7 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
     let mut checks = survey.checks(&params, &hosts);
     checks.extend(release.checks.iter().cloned());
     checks.extend(same_machine(&hosts));
+    checks.extend(backup_check(planner, &params).await);
     let target = target(&params);
     Ok(Plan {
         kind: KIND.name().into(),
@@ -70,7 +73,8 @@ pub(super) async fn look(planner: &Planner, params: InstallParams) -> Result<See
         return Err(PlanError::Invalid(errors));
     }
     let hosts = provision::hosts_of(planner, &params.members).await?;
-    let survey = provision::look(planner, &params, &hosts).await;
+    let blueprints = vec![Blueprint::standard(&params.data_dir); hosts.len()];
+    let survey = provision::look(planner, &params, &hosts, blueprints).await;
     let params = complete(planner, params, &hosts, &survey)?;
     if planner.inventory.cluster_named(&params.name).await? {
         let message = format!("A cluster named {} already exists. Choose another name", params.name);
@@ -78,6 +82,16 @@ pub(super) async fn look(planner: &Planner, params: InstallParams) -> Result<See
     }
     let release = provision::resolve(&params, &survey).await;
     Ok(Seen { params, hosts, survey, release })
+}
+
+/// A warning if a daily backup is requested and no storage can take it.
+pub(super) async fn backup_check(planner: &Planner, params: &InstallParams) -> Option<Check> {
+    if !params.daily_backup {
+        return None;
+    }
+    let problem = planner.inventory.backup_storage_problem().await?;
+    let advice = "Add or repair backup storage on the Backups page. Otherwise, the cluster gets no daily snapshots";
+    Some(Check::new("daily_backup", "", Verdict::Warn, problem, advice))
 }
 
 fn title(params: &InstallParams) -> String {
@@ -115,7 +129,7 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
     ClusterTarget {
         name: params.name.clone(),
         reach: params.reach,
-        access: None,
+        access: (params.scheme == Scheme::Https).then(|| certificates::credentials_id(&params.name, &params.token)),
         members: params
             .members
             .iter()
@@ -130,11 +144,13 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
     }
 }
 
-/// Known issues of the version that need no decision.
+/// Information that needs no decision: how clients connect, and minor known issues of the version.
 pub(super) fn notes(params: &InstallParams) -> impl Iterator<Item = String> {
     let version = params.version;
     let notes = version.marks().into_iter().filter(|mark| matches!(mark.severity, Severity::Note));
-    notes.map(move |mark| format!("etcd {version}: {}", mark.text))
+    let tls = "Clients need a certificate from the cluster's CA. Issue one on the cluster's Security tab.";
+    let tls = (params.scheme == Scheme::Https).then(|| tls.to_owned());
+    tls.into_iter().chain(notes.map(move |mark| format!("etcd {version}: {}", mark.text)))
 }
 
 pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String> {
@@ -155,6 +171,9 @@ pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String
         warnings.push(format!("etcd {} ({weight}): {}", params.version, mark.text));
     }
     warnings.extend(release.warnings.iter().cloned());
+    if params.source == BinarySource::Package {
+        warnings.push("etcd reads /etc/etcd/etcd.conf and ignores the package's own configuration file.".into());
+    }
     if params.auto_compaction_hours == 0 {
         warnings.push(
             "Auto-compaction is disabled. Unless a client compacts the history (as Kubernetes does), the database \
@@ -168,6 +187,7 @@ pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::{config::MemberConfig, effect::Effect};
     use quorate_domain::{
         HostId,
         host::{Elevation, HostFacts},
@@ -198,7 +218,7 @@ pub(crate) mod tests {
 
     /// The plan of an install on three fresh hosts, as a survey of such hosts leads to.
     pub(crate) fn sample_plan() -> Plan {
-        plan_from(BinarySource::Download, None)
+        plan_from(Scheme::Http, BinarySource::Download, None)
     }
 
     /// The same out of Debian's packages.
@@ -206,16 +226,20 @@ pub(crate) mod tests {
         let package =
             |name: &str| Package { name: name.into(), installed: None, held: false, offered: vec!["3.5.16-4".into()] };
         let packages = vec![package("etcd-server"), package("etcd-client")];
-        plan_from(BinarySource::Package, Some(Packages { manager: PackageManager::Apt, can_hold: true, packages }))
+        plan_from(
+            Scheme::Http,
+            BinarySource::Package,
+            Some(Packages { manager: PackageManager::Apt, can_hold: true, packages }),
+        )
     }
 
-    fn plan_from(source: BinarySource, packages: Option<Packages>) -> Plan {
+    fn plan_from(scheme: Scheme, source: BinarySource, packages: Option<Packages>) -> Plan {
         let hosts: Vec<HostSummary> = (1..=3).map(host).collect();
         let members = hosts
             .iter()
             .map(|h| InstallMember { host: h.id.clone(), name: h.name.clone(), address: h.address.clone() })
             .collect();
-        let params = InstallParams { token: "demo-1".into(), source, ..InstallParams::new("demo", members) };
+        let params = InstallParams { token: "demo-1".into(), scheme, source, ..InstallParams::new("demo", members) };
         let survey = hosts.iter().map(|host| HostFacts { packages: packages.clone(), ..facts(host) });
         let survey = Survey::of(survey.collect());
         let release = Resolved::of_archive(&params, Arch::Amd64, "ab12");
@@ -290,11 +314,32 @@ pub(crate) mod tests {
 
     #[test]
     fn the_runbook_of_an_install_is_valid_shell() {
-        for plan in [sample_plan(), packaged_plan()] {
+        for plan in [sample_plan(), packaged_plan(), plan_from(Scheme::Https, BinarySource::Download, None)] {
             let script = crate::runbook::render(&plan);
             let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
             assert!(check.success(), "{script}");
         }
+    }
+
+    #[test]
+    fn a_tls_install_requires_certificates_and_has_no_plain_listener() {
+        let plan = plan_from(Scheme::Https, BinarySource::Download, None);
+        assert!(!plan.warnings.iter().any(|w| w.contains("plain HTTP")), "{:?}", plan.warnings);
+        let mut configurations = 0;
+        for effect in plan.effects() {
+            match effect {
+                Effect::PutFile { path, content, .. } if path.ends_with("etcd.conf") => {
+                    let config = MemberConfig::of_yaml(content);
+                    assert_eq!(config.get("client-cert-auth"), Some("true"), "{content}");
+                    assert_eq!(config.get("peer-client-cert-auth"), Some("true"), "{content}");
+                    assert!(!content.contains("http://"), "{content}");
+                    configurations += 1;
+                }
+                Effect::RegisterCluster(new) => assert!(new.access.is_some()),
+                _ => {}
+            }
+        }
+        assert_eq!(configurations, 6);
     }
 
     #[test]

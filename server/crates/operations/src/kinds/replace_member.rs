@@ -38,7 +38,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> 
     let leaving = leaving(&scene, seat);
     let wish = JoinRequest {
         members: &mut members,
-        source: params.source.clone(),
+        source: &mut params.source,
         download_url: &mut params.download_url,
         token: &params.token,
         leaving: &leaving,
@@ -65,7 +65,7 @@ fn compose(
     plan.checks.extend(leaving.iter().map(|of| death(of, corrupt && of.listed.id == seat.listed.id)));
     plan.checks.extend(rulings(scene, leaving));
     plan.checks.extend(joining.checks.iter().cloned());
-    plan.warnings = joining.warnings().to_vec();
+    plan.warnings.clone_from(&joining.warnings);
     plan.warnings.extend(membership::promotion_mark(scene));
     if leaving.len() > 1 {
         let names: Vec<String> = leaving.iter().map(|seat| seat.name()).collect();
@@ -172,7 +172,7 @@ pub(crate) mod tests {
             cluster: scene.record.id.clone(),
             member: seat.listed.id,
             replacement: InstallMember { host: new.id.clone(), name: new.name.clone(), address: new.address.clone() },
-            source: BinarySource::Download,
+            source: Some(BinarySource::Download),
             download_url: "http://mirror".into(),
             token: "20261125-ab12cd34".into(),
         };

@@ -14,6 +14,7 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     cluster::ClusterRecord,
+    etcd_conf::InitialState,
     host::HostSummary,
     install::{BinarySource, InstallParams},
     operation::OperationKind,
@@ -33,6 +34,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     let hosts = seen.hosts.iter().zip(&seen.survey.hosts);
     let staging = join_all(hosts.map(|(host, seen)| staging_check(host, seen, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
+    plan.checks.extend(install_cluster::backup_check(planner, &params.install).await);
     Ok(plan)
 }
 
@@ -168,9 +170,8 @@ fn steps(params: &RestoreNewParams, hosts: &Provision<'_>, target: &ClusterTarge
             Lane { unless: Some(begin.prepared()), ..site.lane(part) }
         })
     }));
-    steps.push(hosts.step("write_files", "Write etcd.conf, the systemd unit and its drop-in", |site| {
-        hosts.configure(site, &install_cluster::existing_conf(site, install, target))
-    }));
+    steps.extend(install_cluster::certificate_authority(target));
+    steps.push(install_cluster::write_files(install, hosts, target, InitialState::Existing));
     steps.push(hosts.step("place", "Move the restored data into place", |site| {
         of(site, &|begin| hosts.placing(site, begin.place()))
     }));

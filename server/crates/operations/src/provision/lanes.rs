@@ -13,7 +13,7 @@ use crate::{
 use quorate_domain::{
     etcd_conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
     host::{EtcdFacts, HostFacts, HostSummary, USUAL_DATA_DIR},
-    install::{BinarySource, InstallParams},
+    install::{BIN_DIR, BinarySource, Footprint, InstallParams},
 };
 
 /// How long a first start may take: electing a leader takes seconds; slow disks need more.
@@ -38,6 +38,7 @@ pub(crate) struct Site<'a> {
     pub index: usize,
     facts: Option<&'a HostFacts>,
     seen: &'a Surveyed,
+    footprint: &'a Footprint,
 }
 
 impl<'a> Provision<'a> {
@@ -48,6 +49,7 @@ impl<'a> Provision<'a> {
             index,
             facts: seen.facts.as_ref().ok(),
             seen,
+            footprint: &seen.blueprint.footprint,
         };
         Self { params, release, sites: pairs.map(site).collect() }
     }
@@ -60,9 +62,9 @@ impl<'a> Provision<'a> {
     /// The steps up to a configuration: binaries (unless they are there), user, directories.
     pub fn until_configuration(&self) -> Vec<Step> {
         let params = self.params;
-        let title = "Create the etcd user, /etc/etcd and the data directory";
+        let title = "Create the etcd user and directories";
         let place = self.step("user_and_directories", title, |site| {
-            self.changing(site, "user_and_directories", self.nobody_else(), self.directories(site))
+            self.changing(site, "user_and_directories", site.nobody_else(), self.directories(site))
         });
         let bring = match params.source {
             BinarySource::Installed => return vec![place],
@@ -75,11 +77,12 @@ impl<'a> Provision<'a> {
             BinarySource::Download => "Download",
         };
         let title = format!("{bring} etcd {} and verify its SHA-256 checksum", params.version);
-        vec![
-            self.step("bring_archive", &title, |site| self.bring(site)),
-            self.step("install_binaries", "Install etcd, etcdctl and etcdutl in /usr/bin", |site| self.binaries(site)),
-            place,
-        ]
+        let bring = self.step("bring_archive", &title, |site| self.bring(site));
+        let dir = self.sites.first().map_or(BIN_DIR, |site| &site.footprint.bin_dir);
+        let title = format!("Install etcd, etcdctl and etcdutl in {dir}");
+        let install = self.step("install_binaries", &title, |site| self.binaries(site));
+        // Any other directory may have to be created first.
+        if dir == BIN_DIR { vec![bring, install, place] } else { vec![bring, place, install] }
     }
 
     /// Removes the archives, once the members run: on a disk that is told of each freed block, the first start would
@@ -95,31 +98,13 @@ impl<'a> Provision<'a> {
         Lane { undo_unless: Some(never), ..site.lane(guard.then(note).then(part)) }
     }
 
-    /// Before anything of a host is changed: nobody brought an etcd to life there since the survey. A retry can be days
-    /// after the review.
-    fn nobody_else(&self) -> Part {
-        // One command, because each costs a round trip. pidof is there with systemd's own dependencies, and where it is not,
-        // the others decide.
-        let script = "! pidof etcd >/dev/null 2>&1 && [ ! -e \"$1/member\" ] && [ ! -e \"$1/wal\" ]";
-        let data_dir = &self.params.data_dir;
-        let guard = Effect::Guard {
-            condition: Condition::succeeds(["/bin/sh", "-c", script, "sh", data_dir]),
-            otherwise: format!(
-                "since the review, etcd was started on this host, or member/ or wal/ appeared in {data_dir}. \
-                 The console never modifies a running etcd or existing data. Roll back and review the plan \
-                 again"
-            ),
-        };
-        Part { actions: vec![guard.into()], undo: Vec::new() }
-    }
-
     fn bring(&self, site: &Site<'_>) -> Lane {
         let part = match site.release(self.release) {
             Some(found) if self.params.source == BinarySource::Push => binaries::push(found),
             Some(found) => binaries::download(found),
             None => Part::default(),
         };
-        Lane { unless: Some(binaries::in_place(self.params.version)), ..site.lane(part) }
+        Lane { unless: Some(binaries::in_place(self.params.version, &site.footprint.bin_dir)), ..site.lane(part) }
     }
 
     fn binaries(&self, site: &Site<'_>) -> Lane {
@@ -130,12 +115,18 @@ impl<'a> Provision<'a> {
             (Some(_), Some(_)) if wanted_is_there => Part::default(),
             (Some(found), Some(facts)) => {
                 let present: Vec<String> = facts.etcd.binaries.iter().map(|(name, _)| name.clone()).collect();
-                binaries::install(found, &present, facts.selinux != "absent", &self.params.token)
+                binaries::install(
+                    found,
+                    &site.footprint.bin_dir,
+                    &present,
+                    facts.selinux != "absent",
+                    &self.params.token,
+                )
             }
             _ => Part::default(),
         };
-        let lane = self.changing(site, "install_binaries", self.nobody_else(), part);
-        Lane { unless: Some(binaries::in_place(version)), ..lane }
+        let lane = self.changing(site, "install_binaries", site.nobody_else(), part);
+        Lane { unless: Some(binaries::in_place(version, &site.footprint.bin_dir)), ..lane }
     }
 
     fn packages(&self, site: &Site<'_>) -> Lane {
@@ -145,30 +136,49 @@ impl<'a> Provision<'a> {
             packages::install(offered, params.version, etcd, &params.token)
         });
         let right = Effect::Guard {
-            condition: binaries::in_place(params.version),
+            condition: binaries::in_place(params.version, BIN_DIR),
             otherwise:
                 "the installed etcd version does not match the package version. Roll back and choose another source"
                     .into(),
         };
         part.actions.push(right.into());
         // They make the usual directory whatever the data directory is.
-        if params.data_dir != USUAL_DATA_DIR && !site.seen.ownership.contains_key(USUAL_DATA_DIR) {
+        if site.footprint.data_dir != USUAL_DATA_DIR && !site.seen.ownership.contains_key(USUAL_DATA_DIR) {
             let remove = Run::new(["rmdir", "--ignore-fail-on-non-empty", USUAL_DATA_DIR]);
             part.undo.push(Action::from(remove).unless(Condition::absent(USUAL_DATA_DIR)));
         }
-        self.changing(site, "install_packages", self.nobody_else(), part)
+        self.changing(site, "install_packages", site.nobody_else(), part)
     }
 
     fn directories(&self, site: &Site<'_>) -> Part {
-        let before = |path: &str| site.seen.ownership.get(path);
-        let data_dir = self.params.data_dir.as_str();
-        accounts::etcd_user(site.etcd().is_some_and(|e| e.user_exists), data_dir)
-            .then(files::directory(parent(CONF_PATH), &accounts::own(0o755), before(parent(CONF_PATH))))
-            .then(files::directory(data_dir, &accounts::own(0o700), before(data_dir)))
+        let (blueprint, Footprint { user, data_dir, .. }) = (&site.seen.blueprint, site.footprint);
+        let existed = site.etcd().is_some_and(|e| e.user_exists);
+        let mut part = accounts::service_user(user, &blueprint.group, existed, data_dir);
+        for directory in &blueprint.directories {
+            let before = site.seen.ownership.get(&directory.path);
+            if before.is_none() || !directory.shared {
+                part = part.then(files::directory(&directory.path, &directory.ownership, before));
+            }
+        }
+        part
     }
 
-    /// Writes `conf` as etcd.conf, the guide's unit, and the drop-in beside it.
-    pub fn configure(&self, site: &Site<'_>, conf: &str) -> Lane {
+    /// Writes files after verifying that no other etcd has appeared on the host.
+    pub fn write_files(&self, site: &Site<'_>, files: Part) -> Lane {
+        self.changing(site, "write_files", site.nobody_else(), files)
+    }
+
+    /// Prepares `path` for being overwritten: the rollback restores the existing file or removes the new one.
+    pub fn preserve(&self, site: &Site<'_>, path: &str) -> Part {
+        if site.seen.ownership.contains_key(path) {
+            files::keep(path, &self.params.token)
+        } else {
+            Part { actions: Vec::new(), undo: vec![Run::new(["rm", "-f", path]).into()] }
+        }
+    }
+
+    /// The files of the console's own layout: `conf` as etcd.conf, the unit and its drop-in.
+    pub fn standard_files(&self, site: &Site<'_>, conf: &str) -> Part {
         let etcd = site.etcd();
         let root = Ownership::new("root", "root", 0o644);
         let root_dir = Ownership::new("root", "root", 0o755);
@@ -183,7 +193,7 @@ impl<'a> Provision<'a> {
         let unit = files::put(unit_path, &root, UNIT, unit, token)
             .then(files::directory(drop_in_dir, &root_dir, site.seen.ownership.get(drop_in_dir)))
             .then(files::put(DROP_IN_PATH, &root, DROP_IN, etcd.and_then(|e| e.drop_in.as_deref()), token));
-        self.changing(site, "write_files", self.nobody_else(), conf.then(service::reload_around(unit)))
+        conf.then(service::reload_around(unit))
     }
 
     /// Enables and starts etcd, and waits until systemd calls it active.
@@ -194,7 +204,7 @@ impl<'a> Provision<'a> {
     /// Enables and starts etcd, and waits until it has looked for other members, which it does before it makes its log. One whose
     /// configuration is wrong, or that they do not know, gives up before that.
     pub fn start_first(&self, site: &Site<'_>) -> Lane {
-        let condition = Condition::exists(&format!("{}/member/wal", self.params.data_dir));
+        let condition = Condition::exists(&format!("{}/member/wal", site.footprint.data_dir));
         let wait = Effect::Wait { condition, deadline_seconds: LOOK_SECONDS };
         self.starting(site, Part { actions: vec![wait.into()], undo: Vec::new() })
     }
@@ -202,38 +212,38 @@ impl<'a> Provision<'a> {
     /// Puts restored data in its place, where nobody else's is.
     pub fn placing(&self, site: &Site<'_>, part: Part) -> Lane {
         // Once this step began, the member/ that is there is its own.
-        self.changing(site, "place", self.unless_begun("place"), part)
+        self.changing(site, "place", self.unless_begun(site, "place"), part)
     }
 
     /// Enables and starts an etcd whose data was put there before, and waits until systemd calls it active.
     pub fn start_restored(&self, site: &Site<'_>) -> Lane {
-        let part = service::enable_and_start(site.etcd().is_some_and(|e| e.unit_enabled))
+        let part = service::enable_and_start(&site.footprint.unit, site.etcd().is_some_and(|e| e.unit_enabled))
             .then(service::wait_active(START_SECONDS));
         let lane = self.changing(site, "start", Part::default(), part);
-        Lane { diagnose: vec![service::journal(service::UNIT)], ..lane }
+        Lane { diagnose: vec![service::journal(&site.footprint.unit)], ..lane }
     }
 
     /// Waits until systemd calls the etcd active that `start_first` started; starts it again if somebody stopped it since.
     pub fn active(&self, site: &Site<'_>) -> Lane {
         let part = service::start().then(service::wait_active(START_SECONDS));
-        Lane { diagnose: vec![service::journal(service::UNIT)], ..site.lane(part) }
+        Lane { diagnose: vec![service::journal(&site.footprint.unit)], ..site.lane(part) }
     }
 
     fn starting(&self, site: &Site<'_>, until: Part) -> Lane {
         let params = self.params;
-        let part = service::set_member_aside(&params.data_dir, &params.token)
-            .then(service::enable_and_start(site.etcd().is_some_and(|e| e.unit_enabled)))
+        let part = service::set_member_aside(&site.footprint.data_dir, &params.token)
+            .then(service::enable_and_start(&site.footprint.unit, site.etcd().is_some_and(|e| e.unit_enabled)))
             .then(until);
         // Once this step began, the etcd that runs and the member/ that is there are its own.
-        let guard = self.unless_begun("start");
-        Lane { diagnose: vec![service::journal(service::UNIT)], ..self.changing(site, "start", guard, part) }
+        let guard = self.unless_begun(site, "start");
+        Lane { diagnose: vec![service::journal(&site.footprint.unit)], ..self.changing(site, "start", guard, part) }
     }
 
     /// `nobody_else`, left out once the step `key` began.
-    fn unless_begun(&self, key: &str) -> Part {
+    fn unless_begun(&self, site: &Site<'_>, key: &str) -> Part {
         let begun = Condition::exists(&format!("{}/begun-{key}", undo_dir(&self.params.token)));
         let ours = |action: Action| action.unless(begun.clone());
-        Part { actions: self.nobody_else().actions.into_iter().map(ours).collect(), undo: Vec::new() }
+        Part { actions: site.nobody_else().actions.into_iter().map(ours).collect(), undo: Vec::new() }
     }
 }
 
@@ -241,6 +251,24 @@ impl Site<'_> {
     /// A lane on this host.
     pub fn lane(&self, part: Part) -> Lane {
         Lane::at(Place::of(self.host), part)
+    }
+
+    /// Before anything of a host is changed: nobody brought an etcd to life there since the survey. A retry can be days
+    /// after the review.
+    fn nobody_else(&self) -> Part {
+        // One command, because each costs a round trip. pidof is there with systemd's own dependencies, and where it is not,
+        // the others decide.
+        let script = "! pidof etcd >/dev/null 2>&1 && [ ! -e \"$1/member\" ] && [ ! -e \"$1/wal\" ]";
+        let data_dir = &self.footprint.data_dir;
+        let guard = Effect::Guard {
+            condition: Condition::succeeds(["/bin/sh", "-c", script, "sh", data_dir]),
+            otherwise: format!(
+                "since the review, etcd was started on this host, or member/ or wal/ appeared in {data_dir}. \
+                 The console never modifies a running etcd or existing data. Roll back and review the plan \
+                 again"
+            ),
+        };
+        Part { actions: vec![guard.into()], undo: Vec::new() }
     }
 
     /// The archive for this host's architecture.

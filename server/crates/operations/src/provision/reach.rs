@@ -2,16 +2,16 @@
 //! connections are opened and closed, nothing is sent; whether something listens already changes no verdict, so that a
 //! look at the review and one at the start say the same.
 
-use crate::context::Planner;
+use crate::{context::Planner, route};
 use futures::future::join_all;
 use quorate_domain::{
     cluster::Reach,
     host::{HostSummary, PortReach},
     install::InstallParams,
-    plan::Check,
+    plan::{Check, Verdict},
     preflight,
 };
-use quorate_remote::{Host, ports};
+use quorate_remote::{Host, firewall, ports};
 use std::{io, path::Path, sync::Arc, time::Duration};
 use tokio::{
     io::AsyncReadExt,
@@ -19,17 +19,14 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// What was found between the hosts, and from the console.
-#[derive(Default)]
-pub(crate) struct Ways {
-    peers: Vec<(usize, usize, u16, PortReach)>,
-    console: Vec<(usize, FromConsole)>,
-}
-
-/// The console's way to one member's client port.
-enum FromConsole {
-    Direct { address: String, port: u16, reach: PortReach },
-    Ssh { port: u16, refusal: Option<String> },
+/// One end of a connection between members.
+pub(crate) struct End<'a> {
+    /// The name in checks.
+    pub name: &'a str,
+    /// The SSH connection to its host, if there is one.
+    pub connection: Option<&'a Arc<Host>>,
+    /// The address that peers connect to.
+    pub address: String,
 }
 
 /// As long as `remote::ports` gives a host for the same.
@@ -43,53 +40,36 @@ const REFUSAL: Duration = Duration::from_secs(5);
 const NOTED: Duration = Duration::from_millis(100);
 const NOTED_LOOKS: u32 = 20;
 
-/// Tries every pair on the peer port, and the console on every client port. `hosts` are the connections of the members
-/// at `addresses`; a host without one says nothing, its failed contact is a check of its own.
-pub(crate) async fn probe(
-    planner: &Planner,
-    params: &InstallParams,
-    hosts: &[Option<Arc<Host>>],
-    addresses: &[String],
-) -> Ways {
-    let connected: Vec<(usize, Arc<Host>)> =
-        hosts.iter().enumerate().filter_map(|(index, host)| Some((index, host.clone()?))).collect();
-    let peers = join_all(connected.iter().map(|(from, host)| from_host(host, *from, addresses, params.peer_port)));
-    let console =
-        join_all(connected.iter().map(|(index, host)| from_console(params, *index, host, &addresses[*index])));
-    let (peers, console) = tokio::join!(peers, console);
-    for (index, way) in &console {
-        if let Some(host) = &hosts[*index] {
-            way.forget_refused(planner, host).await;
-        }
+/// Tests the peer port of every pair, and every client port from the console. A host without a connection is skipped,
+/// because another check reports it.
+pub(super) async fn probe(planner: &Planner, params: &InstallParams, ends: &[End<'_>]) -> Vec<Check> {
+    let mut pairs = Vec::new();
+    let mut clients = Vec::new();
+    for from in ends {
+        let others = ends.iter().filter(|to| to.name != from.name);
+        pairs.push(peer_way(from, others.map(|to| (to, params.peer_port)).collect()));
+        let port = (from.address.as_str(), params.client_port);
+        clients.extend(from.connection.map(|host| way_to(params.reach, from.name, host, port)));
     }
-    Ways { peers: peers.into_iter().flatten().collect(), console }
+    let (pairs, clients) = tokio::join!(join_all(pairs), join_all(clients));
+    for (host, check) in ends.iter().filter_map(|end| end.connection).zip(&clients) {
+        forget_refused(planner, params.reach, host, check).await;
+    }
+    pairs.into_iter().flatten().chain(clients).collect()
 }
 
-impl Ways {
-    /// All verdicts.
-    pub(crate) fn checks(&self, hosts: &[HostSummary]) -> Vec<Check> {
-        let between = self
-            .peers
-            .iter()
-            .map(|(from, to, port, reach)| preflight::port_check(&hosts[*from].name, &hosts[*to].name, *port, *reach));
-        between.chain(self.console.iter().map(|(index, way)| way.check(&hosts[*index].name))).collect()
+/// Tests the connections from one member to the peer ports of others.
+pub(crate) async fn peer_way(from: &End<'_>, to: Vec<(&End<'_>, u16)>) -> Vec<Check> {
+    let Some(host) = from.connection else { return Vec::new() };
+    let targets: Vec<(String, u16)> = to.iter().map(|(end, port)| (end.address.clone(), *port)).collect();
+    // A probe that cannot run counts as no answer.
+    let found = ports::probe(host, &targets).await.unwrap_or_else(|_| vec![PortReach::Filtered; targets.len()]);
+    let mut checks = Vec::new();
+    for ((end, port), reach) in to.into_iter().zip(found) {
+        let check = preflight::port_check(from.name, end.name, port, reach);
+        checks.push(firewall::advise(check, end.connection.map(Arc::as_ref), &end.address, port).await);
     }
-}
-
-impl FromConsole {
-    /// sshd reads its configuration anew for each connection only: the next review must see a mended one.
-    async fn forget_refused(&self, planner: &Planner, host: &Host) {
-        if let Self::Ssh { refusal: Some(_), .. } = self {
-            planner.hosts.forget(host.id()).await;
-        }
-    }
-
-    fn check(&self, host: &str) -> Check {
-        match self {
-            Self::Direct { address, port, reach } => preflight::client_port_check(host, address, *port, *reach),
-            Self::Ssh { port, refusal } => preflight::forwarding_check(host, *port, refusal.as_deref()),
-        }
-    }
+    checks
 }
 
 /// The verdict on the console's way to the client port of one member on `host`.
@@ -100,27 +80,31 @@ pub(crate) async fn client_way(
     connection: &Arc<Host>,
     (address, port): (&str, u16),
 ) -> Check {
-    let way = way_to(reach, connection, address, port).await;
-    way.forget_refused(planner, connection).await;
-    way.check(&host.name)
+    // The console tunnels to a name that only the hosts can resolve.
+    let reach = if route::resolves(address).await { reach } else { Reach::Ssh };
+    let address = match reach {
+        Reach::Direct => address.to_owned(),
+        Reach::Ssh => route::far_end(connection, address).await,
+    };
+    let check = way_to(reach, &host.name, connection, (&address, port)).await;
+    forget_refused(planner, reach, connection, &check).await;
+    check
 }
 
-async fn from_host(host: &Host, from: usize, addresses: &[String], port: u16) -> Vec<(usize, usize, u16, PortReach)> {
-    let others: Vec<usize> = (0..addresses.len()).filter(|to| *to != from).collect();
-    let targets: Vec<(String, u16)> = others.iter().map(|&to| (addresses[to].clone(), port)).collect();
-    // A probe that cannot run says nothing about the network: it counts as no answer.
-    let found = ports::probe(host, &targets).await.unwrap_or_else(|_| vec![PortReach::Filtered; targets.len()]);
-    others.into_iter().zip(found).map(|(to, reach)| (from, to, port, reach)).collect()
+/// sshd applies a corrected configuration only to new connections, and the next review must see it.
+async fn forget_refused(planner: &Planner, reach: Reach, host: &Host, check: &Check) {
+    if reach == Reach::Ssh && check.verdict != Verdict::Pass {
+        planner.hosts.forget(host.id()).await;
+    }
 }
 
-async fn from_console(params: &InstallParams, index: usize, host: &Arc<Host>, address: &str) -> (usize, FromConsole) {
-    (index, way_to(params.reach, host, address, params.client_port).await)
-}
-
-async fn way_to(reach: Reach, host: &Arc<Host>, address: &str, port: u16) -> FromConsole {
+async fn way_to(reach: Reach, name: &str, host: &Arc<Host>, (address, port): (&str, u16)) -> Check {
     match reach {
-        Reach::Direct => FromConsole::Direct { address: address.to_owned(), port, reach: connect(address, port).await },
-        Reach::Ssh => FromConsole::Ssh { port, refusal: through_ssh(host, address, port).await },
+        Reach::Direct => {
+            let check = preflight::client_port_check(name, address, port, connect(address, port).await);
+            firewall::advise(check, Some(host.as_ref()), address, port).await
+        }
+        Reach::Ssh => preflight::forwarding_check(name, port, through_ssh(host, address, port).await.as_deref()),
     }
 }
 

@@ -80,11 +80,7 @@ fn about_packages(survey: &Survey) -> Vec<String> {
     ];
     let managers = survey.hosts.iter().filter_map(|seen| Some(seen.facts.as_ref().ok()?.packages.as_ref()?.manager));
     if managers.into_iter().any(|manager| manager == PackageManager::Apt) {
-        all.push(
-            "etcd reads /etc/etcd/etcd.conf and ignores the package's /etc/default/etcd. Do not purge the \
-             package: purging deletes /var/lib/etcd."
-                .into(),
-        );
+        all.push("Do not purge the package: purging deletes /var/lib/etcd.".into());
     }
     all
 }

@@ -1,7 +1,7 @@
 //! What the hosts of an install say about themselves and each other. Invariant: looks only; a host that cannot be
 //! reached becomes a failed check with its reason, never an error of the whole. The network is in `reach`.
 
-use super::reach;
+use super::{Blueprint, reach};
 use crate::{
     context::Planner,
     steps::{current_and_legacy, files::Ownership, undo_dir},
@@ -10,7 +10,7 @@ use futures::future::join_all;
 use quorate_domain::{
     etcd_conf,
     host::{HostFacts, HostSummary, USUAL_DATA_DIR},
-    install::{BinarySource, InstallParams},
+    install::{BinarySource, Footprint, InstallParams},
     plan::{Check, Verdict},
     preflight,
 };
@@ -18,10 +18,11 @@ use quorate_remote::{Command, Host, facts, packages};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// All hosts' answers.
+#[derive(Default)]
 pub(crate) struct Survey {
     /// In the order of the members.
     pub hosts: Vec<Surveyed>,
-    ways: reach::Ways,
+    network: Vec<Check>,
 }
 
 /// One host's answer.
@@ -30,7 +31,9 @@ pub(crate) struct Surveyed {
     pub connection: Option<Arc<Host>>,
     /// What it said, or why not.
     pub facts: Result<HostFacts, String>,
-    /// Who owns the directories that exist already.
+    /// The layout for which the host was inspected.
+    pub blueprint: Blueprint,
+    /// The ownership of those of its directories and files that exist.
     pub ownership: BTreeMap<String, Ownership>,
 }
 
@@ -44,65 +47,98 @@ impl Surveyed {
             etcd.data_dir_has_member &= !data_too;
         }
     }
+}
 
-    /// The address peers would use: the one SSH uses if it is an IP address of the host, else its first own.
-    pub(crate) fn own_address(&self, host: &HostSummary) -> String {
-        let own = self.facts.as_ref().map(|f| f.addresses.as_slice()).unwrap_or_default();
-        if own.contains(&host.address) || own.is_empty() {
-            return host.address.clone();
+/// The default address for peers: the one SSH uses if it is an IP address of the host, otherwise the host's first.
+pub(crate) fn own_address(host: &HostSummary, facts: Option<&HostFacts>) -> String {
+    let own = facts.map(|f| f.addresses.as_slice()).unwrap_or_default();
+    own.first().filter(|_| !own.contains(&host.address)).unwrap_or(&host.address).clone()
+}
+
+/// Inspects all hosts in parallel, each for its blueprint. Then tests the peer port of each pair, and the client ports.
+pub(crate) async fn look(
+    planner: &Planner,
+    params: &InstallParams,
+    hosts: &[HostSummary],
+    blueprints: Vec<Blueprint>,
+) -> Survey {
+    let looks = hosts.iter().zip(blueprints).map(|(host, blueprint)| look_at(planner, params, host, blueprint));
+    let surveyed = join_all(looks).await;
+    let members = surveyed.iter().zip(hosts).zip(&params.members);
+    let ends = members.map(|((seen, host), member)| reach::End {
+        name: &host.name,
+        connection: seen.connection.as_ref(),
+        address: match member.address.as_str() {
+            "" => own_address(host, seen.facts.as_ref().ok()),
+            chosen => chosen.to_owned(),
+        },
+    });
+    let ends: Vec<reach::End<'_>> = ends.collect();
+    let network = reach::probe(planner, params, &ends).await;
+    Survey { hosts: surveyed, network }
+}
+
+async fn look_at(planner: &Planner, params: &InstallParams, host: &HostSummary, blueprint: Blueprint) -> Surveyed {
+    match try_look_at(planner, params, host, &blueprint).await {
+        Ok((connection, facts, ownership)) => {
+            Surveyed { connection: Some(connection), facts: Ok(facts), blueprint, ownership }
         }
-        own[0].clone()
+        Err(why) => Surveyed { connection: None, facts: Err(why), blueprint, ownership: BTreeMap::new() },
     }
 }
 
-/// Asks all hosts in parallel, then every pair about the peer port and itself about the client ports.
-pub(crate) async fn look(planner: &Planner, params: &InstallParams, hosts: &[HostSummary]) -> Survey {
-    let surveyed = join_all(hosts.iter().map(|host| look_at(planner, params, host))).await;
-    let addresses: Vec<String> = surveyed
-        .iter()
-        .zip(hosts)
-        .zip(&params.members)
-        .map(
-            |((seen, host), member)| {
-                if member.address.is_empty() { seen.own_address(host) } else { member.address.clone() }
-            },
-        )
-        .collect();
-    let connections: Vec<Option<Arc<Host>>> = surveyed.iter().map(|seen| seen.connection.clone()).collect();
-    let ways = reach::probe(planner, params, &connections, &addresses).await;
-    Survey { hosts: surveyed, ways }
-}
-
-async fn look_at(planner: &Planner, params: &InstallParams, host: &HostSummary) -> Surveyed {
-    match try_look_at(planner, params, host).await {
-        Ok((connection, facts, ownership)) => Surveyed { connection: Some(connection), facts: Ok(facts), ownership },
-        Err(why) => Surveyed { connection: None, facts: Err(why), ownership: BTreeMap::new() },
-    }
-}
-
-type Answer = (Arc<Host>, HostFacts, BTreeMap<String, Ownership>);
-
-async fn try_look_at(planner: &Planner, params: &InstallParams, host: &HostSummary) -> Result<Answer, String> {
+/// The facts of one host for a member with this footprint, and its packages if they are the source.
+///
+/// # Errors
+/// The host is unreachable.
+pub(crate) async fn gather(
+    planner: &Planner,
+    params: &InstallParams,
+    host: &HostSummary,
+    footprint: &Footprint,
+) -> Result<(Arc<Host>, HostFacts), String> {
     let target = planner.inventory.target(&host.id).await?;
     let connection = planner.hosts.host(&target).await.map_err(|e| e.to_string())?;
     let ports = [params.client_port, params.peer_port];
-    let gathered = facts::gather(&connection, &params.data_dir, &ports, planner.inventory.now()).await;
+    let gathered = facts::gather_for(&connection, footprint, &ports, planner.inventory.now()).await;
     let mut facts = gathered.map_err(|e| e.to_string())?;
-    // Measured when the host was checked; measuring anew could turn its verdict between review and start.
+    // Measured when the host was checked; measuring again could change the verdict between review and start.
     facts.disk = host.facts.as_ref().and_then(|f| f.disk.clone());
     if params.source == BinarySource::Package {
         facts.packages = packages::look(&connection).await.map_err(|e| e.to_string())?;
     }
-    let conf_dir = etcd_conf::CONF_PATH.rsplit_once('/').map_or("/etc/etcd", |(dir, _)| dir);
+    Ok((connection, facts))
+}
+
+type Answer = (Arc<Host>, HostFacts, BTreeMap<String, Ownership>);
+
+async fn try_look_at(
+    planner: &Planner,
+    params: &InstallParams,
+    host: &HostSummary,
+    blueprint: &Blueprint,
+) -> Result<Answer, String> {
+    let (connection, facts) = gather(planner, params, host, &blueprint.footprint).await?;
     let drop_in_dir = etcd_conf::DROP_IN_PATH.rsplit_once('/').map_or("/", |(dir, _)| dir);
-    let used = current_and_legacy(&undo_dir(&params.token));
-    let mut places = vec![conf_dir, drop_in_dir, params.data_dir.as_str(), USUAL_DATA_DIR];
-    // A token that is still to be generated is nobody's.
-    places.extend(used.iter().map(String::as_str).filter(|_| !params.token.is_empty()));
-    let stat = ["stat", "--dereference", "--format", "%n|%U|%G|%a|%u|%g", "--"].into_iter().chain(places);
-    let stat = Command::new(stat).root().deadline(Duration::from_secs(10));
-    let stat = connection.run(stat).await.map_err(|e| e.to_string())?;
-    Ok((connection, facts, parse_stat(&String::from_utf8_lossy(&stat.stdout))))
+    let mut paths = vec![drop_in_dir.to_owned(), USUAL_DATA_DIR.to_owned()];
+    paths.extend(blueprint.directories.iter().map(|directory| directory.path.clone()));
+    paths.extend(blueprint.files.iter().cloned());
+    // A token that is still to be generated cannot be in use.
+    if !params.token.is_empty() {
+        paths.extend(current_and_legacy(&undo_dir(&params.token)));
+    }
+    let ownership = ownership(&connection, paths).await?;
+    Ok((connection, facts, ownership))
+}
+
+/// The ownership of those of `paths` that exist.
+///
+/// # Errors
+/// The host is unreachable.
+pub(crate) async fn ownership(host: &Host, paths: Vec<String>) -> Result<BTreeMap<String, Ownership>, String> {
+    let stat = Command::new(["stat", "--dereference", "--format", "%n|%U|%G|%a|%u|%g", "--"]).args(paths);
+    let output = host.run(stat.root().deadline(Duration::from_secs(10))).await.map_err(|e| e.to_string())?;
+    Ok(parse_stat(&output.text()))
 }
 
 fn parse_stat(text: &str) -> BTreeMap<String, Ownership> {
@@ -123,8 +159,13 @@ impl Survey {
     /// A survey in which every host answered with these facts and none was asked about the others.
     #[cfg(test)]
     pub(crate) fn of(facts: Vec<HostFacts>) -> Self {
-        let seen = |facts| Surveyed { connection: None, facts: Ok(facts), ownership: BTreeMap::new() };
-        Self { hosts: facts.into_iter().map(seen).collect(), ways: reach::Ways::default() }
+        let seen = |facts| Surveyed {
+            connection: None,
+            facts: Ok(facts),
+            blueprint: Blueprint::standard(USUAL_DATA_DIR),
+            ownership: BTreeMap::new(),
+        };
+        Self { hosts: facts.into_iter().map(seen).collect(), network: Vec::new() }
     }
 
     /// All verdicts.
@@ -141,7 +182,13 @@ impl Survey {
                 });
             }
             match &seen.facts {
-                Ok(facts) => checks.extend(preflight::install_checks(host, facts, params, &member.address)),
+                Ok(facts) => checks.extend(preflight::install_checks(
+                    host,
+                    facts,
+                    params,
+                    &member.address,
+                    &seen.blueprint.footprint,
+                )),
                 Err(why) => checks.push(Check {
                     name: "contact".into(),
                     subject: host.name.clone(),
@@ -151,7 +198,7 @@ impl Survey {
                 }),
             }
         }
-        checks.extend(self.ways.checks(hosts));
+        checks.extend(self.network.iter().cloned());
         checks
     }
 }

@@ -12,11 +12,16 @@ pub fn own(mode: u32) -> Ownership {
     Ownership::new(USER, USER, mode)
 }
 
-/// Makes the user and its group unless they are there (`existed` at planning).
-pub fn etcd_user(existed: bool, data_dir: &str) -> Part {
-    let make =
-        Run::new(["useradd", "--system", "--user-group", "--no-create-home", "--shell", "/usr/sbin/nologin", USER]);
-    let there = Condition::succeeds(["id", "-u", USER]);
-    let remove = Action::from(Run::new(["userdel", USER]).also_ok(6)).unless(Condition::exists(data_dir));
-    Part { actions: vec![Action::from(make).unless(there)], undo: if existed { Vec::new() } else { vec![remove] } }
+/// Creates the user and the group unless they exist. The rollback removes a user that did not exist at planning.
+pub fn service_user(user: &str, group: &str, existed: bool, data_dir: &str) -> Part {
+    let (groupadd, primary) = if group == user {
+        (Part::default(), "--user-group".to_owned())
+    } else {
+        (Part::run(Run::new(["groupadd", "--system", "--force", group])), format!("--gid={group}"))
+    };
+    let make = Run::new(["useradd", "--system", &primary, "--no-create-home", "--shell", "/usr/sbin/nologin", user]);
+    let there = Condition::succeeds(["id", "-u", user]);
+    let remove = Action::from(Run::new(["userdel", user]).also_ok(6)).unless(Condition::exists(data_dir));
+    let undo = if existed { Vec::new() } else { vec![remove] };
+    groupadd.then(Part { actions: vec![Action::from(make).unless(there)], undo })
 }

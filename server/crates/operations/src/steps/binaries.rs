@@ -5,8 +5,8 @@ use super::{HOST_DIR, Part, files};
 use crate::effect::{Action, Condition, Effect, Run};
 use quorate_domain::version::{Arch, Version};
 
-/// Where the guide puts them.
-pub const BIN_DIR: &str = "/usr/bin";
+pub use quorate_domain::install::BIN_DIR;
+
 /// The binaries of a release, `etcd` last.
 pub const NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];
 
@@ -38,10 +38,10 @@ impl Release {
     }
 }
 
-/// This version is in place already.
-pub fn in_place(version: Version) -> Condition {
+/// This version is in `dir` already.
+pub fn in_place(version: Version, dir: &str) -> Condition {
     Condition::Prints {
-        argv: vec![format!("{BIN_DIR}/etcd"), "--version".into()],
+        argv: vec![format!("{dir}/etcd"), "--version".into()],
         text: format!("etcd Version: {version}\n"),
     }
 }
@@ -101,22 +101,22 @@ fn with_archive(release: &Release, bring: Vec<Action>) -> Part {
     }
 }
 
-/// Unpacks the archive and puts the binaries in place, root:root 0755; `present` are the ones that are there now.
-pub fn install(release: &Release, present: &[String], selinux: bool, token: &str) -> Part {
+/// Unpacks the archive and puts the binaries in `dir`, root:root 0755; `present` are the ones that are there now.
+pub fn install(release: &Release, dir: &str, present: &[String], selinux: bool, token: &str) -> Part {
     let mut part = Part::default();
     for name in NAMES {
-        let path = format!("{BIN_DIR}/{name}");
+        let path = format!("{dir}/{name}");
         part = part.then(if present.iter().any(|p| p == name) {
             files::keep(&path, token)
         } else {
             Part { actions: Vec::new(), undo: vec![Run::new(["rm", "-f", &path]).into()] }
         });
     }
-    part = part.then(put(release));
+    part = part.then(put(release, dir));
     if selinux {
         // A file that was moved or unpacked keeps its label, the usual cause of trouble with SELinux.
         part = part.then(Part::run(Run::new(
-            ["restorecon"].into_iter().map(str::to_owned).chain(NAMES.iter().map(|n| format!("{BIN_DIR}/{n}"))),
+            ["restorecon"].into_iter().map(str::to_owned).chain(NAMES.iter().map(|n| format!("{dir}/{n}"))),
         )));
     }
     part
@@ -130,16 +130,15 @@ pub fn tidy(release: &Release) -> Part {
 
 /// Unpacks the binaries beside their places, syncs them, and renames them there: after a power cut each is the old one or
 /// the new one, whole.
-fn put(release: &Release) -> Part {
-    let beside = |name: &str| format!("{BIN_DIR}/.{name}.quorate-new");
+fn put(release: &Release, dir: &str) -> Part {
+    let beside = |name: &str| format!("{dir}/.{name}.quorate-new");
     let stem = release.version.archive_stem(release.arch);
     // `etcd-v3.5.16-linux-amd64/etcd` becomes `.etcd.quorate-new`.
-    let extract =
-        ["tar", "--extract", "--gzip", "--no-same-owner", "--file", &release.archive(), "--directory", BIN_DIR]
-            .map(str::to_owned)
-            .into_iter()
-            .chain(["--transform".to_owned(), "s|.*/\\(.*\\)|.\\1.quorate-new|".to_owned()])
-            .chain(NAMES.map(|name| format!("{stem}/{name}")));
+    let extract = ["tar", "--extract", "--gzip", "--no-same-owner", "--file", &release.archive(), "--directory", dir]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(["--transform".to_owned(), "s|.*/\\(.*\\)|.\\1.quorate-new|".to_owned()])
+        .chain(NAMES.map(|name| format!("{stem}/{name}")));
     let all = |words: &[&str]| Run::new(words.iter().map(|w| (*w).to_owned()).chain(NAMES.map(beside))).within(120);
     let mut actions: Vec<Action> = vec![
         Run::new(extract).within(120).into(),
@@ -147,7 +146,7 @@ fn put(release: &Release) -> Part {
         all(&["chmod", "0755"]).into(),
         all(&["sync"]).into(),
     ];
-    let there = |name: &str| format!("{BIN_DIR}/{name}");
+    let there = |name: &str| format!("{dir}/{name}");
     actions
         .extend(NAMES.map(|name| Action::from(Run::new(["mv", "--no-target-directory", &beside(name), &there(name)]))));
     Part { actions, undo: vec![all(&["rm", "-f"]).into()] }
@@ -173,7 +172,7 @@ mod tests {
 
     #[test]
     fn binaries_that_were_there_are_kept_and_new_ones_removed_by_undo() {
-        let part = install(&release(), &["etcd".into()], false, "tok");
+        let part = install(&release(), BIN_DIR, &["etcd".into()], false, "tok");
         let undo = format!("{:?}", part.undo);
         assert!(undo.contains("usr%bin%etcd") && undo.contains("\"rm\", \"-f\", \"/usr/bin/etcdctl\""), "{undo}");
         let actions = format!("{:?}", part.actions);

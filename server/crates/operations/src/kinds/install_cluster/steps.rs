@@ -1,14 +1,18 @@
 //! The steps of an install, in the guide's order. Invariant: pure; a lane per host, cluster-wide work from the console.
 
 use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect, NewCluster, Run},
+    certificates,
+    config::MemberConfig,
+    effect::{Action, ClusterTarget, Condition, Effect, NewCluster, PkiWork, Place, Run},
     plan::{Lane, Step},
     provision::{Provision, Site},
     steps::{Part, accounts, service},
 };
 use quorate_domain::{
+    cluster::Scheme,
     etcd_conf::{CONF_PATH, EtcdConf, InitialState, Setting},
     install::InstallParams,
+    pki::CaSlot,
 };
 
 const AGREE_SECONDS: u32 = 60;
@@ -16,9 +20,8 @@ const AGREE_SECONDS: u32 = 60;
 /// All steps.
 pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let mut steps = hosts.until_configuration();
-    steps.push(hosts.step("write_files", "Write etcd.conf, the systemd unit and its drop-in", |site| {
-        hosts.configure(site, &conf(site, params, target, InitialState::New))
-    }));
+    steps.extend(certificate_authority(target));
+    steps.push(write_files(params, hosts, target, InitialState::New));
     steps.extend(start(hosts, target));
     steps.push(agreement(target));
     steps.push(hosts.step("state_existing", "Set initial-cluster-state to existing", |site| {
@@ -44,9 +47,43 @@ pub(in crate::kinds) fn registration(params: &InstallParams, target: &ClusterTar
     last
 }
 
-/// etcd.conf of a member whose data is there before it starts.
-pub(in crate::kinds) fn existing_conf(site: &Site<'_>, params: &InstallParams, target: &ClusterTarget) -> String {
-    conf(site, params, target, InitialState::Existing)
+/// Creates the CA and the console's credentials, if the cluster uses TLS.
+pub(in crate::kinds) fn certificate_authority(target: &ClusterTarget) -> Option<Step> {
+    let (access, slot) = (target.access.clone()?, CaSlot::Current);
+    let credentials =
+        PkiWork::ConsoleCredentials { access, issuer: Some(slot), trust: vec![slot], also: String::new() };
+    let part = Part {
+        actions: vec![PkiWork::CreateCa { slot }.into(), credentials.into()],
+        undo: vec![PkiWork::DiscardCa { slot }.into()],
+    };
+    let title = "Create the cluster's CA and the console's client certificate";
+    Some(Step::of("create_ca", title, vec![Lane::at(Place::Console, part)]))
+}
+
+/// Writes each member's configuration, unit and, with TLS, certificate.
+pub(in crate::kinds) fn write_files(
+    params: &InstallParams,
+    hosts: &Provision<'_>,
+    target: &ClusterTarget,
+    state: InitialState,
+) -> Step {
+    let tls = params.scheme == Scheme::Https;
+    let title = match params.scheme {
+        Scheme::Http => "Write etcd.conf, the systemd unit and its drop-in",
+        Scheme::Https => "Write etcd.conf, the certificates, the systemd unit and its drop-in",
+    };
+    hosts.step("write_files", title, |site| {
+        let mut files = hosts.standard_files(site, &conf(site, params, target, state));
+        if tls {
+            let member = &params.members[site.index];
+            let mut names = vec![member.address.clone(), "127.0.0.1".into(), "localhost".into()];
+            // Clients often connect by the name under which the host is registered.
+            names.extend(Some(site.host.address.clone()).filter(|address| !names.contains(address)));
+            let user = accounts::USER;
+            files = files.then(certificates::managed_files(&member.name, &names, user, user, &params.token));
+        }
+        hosts.write_files(site, files)
+    })
 }
 
 /// A member of a new cluster first asks the others, in the order of their peer URLs, whether there is one already, and
@@ -84,7 +121,7 @@ fn conf(site: &Site<'_>, params: &InstallParams, target: &ClusterTarget, state: 
     if let Some(count) = params.snapshot_count {
         settings.push(("snapshot-count".to_owned(), Setting::Number(count.into())));
     }
-    EtcdConf {
+    let plain = EtcdConf {
         name: member.name.clone(),
         data_dir: params.data_dir.clone(),
         state,
@@ -95,7 +132,13 @@ fn conf(site: &Site<'_>, params: &InstallParams, target: &ClusterTarget, state: 
         local_client_url: format!("{}://localhost:{}", params.scheme.as_str(), params.client_port),
         settings,
     }
-    .render()
+    .render();
+    if params.scheme == Scheme::Http {
+        return plain;
+    }
+    // Editing the console's own YAML cannot fail. If it did, etcd would refuse https listeners without certificates.
+    let secured = MemberConfig::of_yaml(&plain).with(&certificates::managed_settings());
+    secured.map_or(plain, |config| config.main_file().text.clone())
 }
 
 fn agree(target: &ClusterTarget) -> Action {
@@ -135,7 +178,7 @@ fn register(params: &InstallParams, target: &ClusterTarget) -> Action {
         quota: params.quota,
         members: target.members.iter().map(|m| m.clone().record(&params.data_dir)).collect(),
         adopted: false,
-        access: None,
+        access: target.access.clone(),
         daily_backup: params.daily_backup,
     })
     .into()

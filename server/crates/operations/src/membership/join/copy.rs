@@ -1,0 +1,164 @@
+//! The layout of a new member, derived from the template. Pure.
+
+use super::{
+    identity::{Translation, distinct},
+    template::{TLS_SETTINGS, Template, ancestors, parent},
+};
+use crate::{
+    config::{Change, ConfigFile, FileRole, MemberConfig},
+    effect::{Action, Effect},
+    membership::as_existing,
+    provision::{Blueprint, Directory},
+    steps::files::Ownership,
+};
+use quorate_domain::{
+    cluster::{GUIDES_UNIT, Layout},
+    etcd_conf::UNIT,
+    host::EtcdFacts,
+    install::Footprint,
+};
+use std::collections::BTreeMap;
+
+const LISTENERS: [&str; 4] =
+    ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+
+/// Where a new host gets its unit file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UnitSource {
+    /// A copy at the same path as on the template's host.
+    SamePath,
+    /// A copy in /etc/systemd/system, because the template's path belongs to a package.
+    Local,
+    /// The package provides it.
+    Package,
+}
+
+/// A file to write on the new host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct NewFile {
+    pub path: String,
+    pub ownership: Ownership,
+    pub text: String,
+}
+
+impl NewFile {
+    /// Writes the file. `before` is the text that the review compares it with.
+    pub fn put(&self, before: Option<&str>) -> Action {
+        let Self { path, ownership: Ownership { owner, group, mode }, text } = self.clone();
+        Effect::PutFile { path, owner, group, mode, content: text, before: before.map(str::to_owned) }.into()
+    }
+}
+
+impl Template {
+    /// The client URLs that the new member advertises.
+    pub fn client_urls_for(&self, translation: &Translation) -> Vec<String> {
+        distinct(self.client_urls.iter().map(|url| translation.advertised(url)))
+    }
+
+    /// The configuration of the new member.
+    ///
+    /// # Errors
+    /// A setting cannot be changed in the template's files.
+    pub fn config_for(&self, translation: &Translation, initial_cluster: &str) -> Result<MemberConfig, String> {
+        let config = &self.config;
+        let mut changes: Vec<Change<'_>> = vec![
+            ("name", Some(translation.to.name.clone())),
+            ("initial-advertise-peer-urls", Some(translation.advertised(&self.peer_url))),
+            ("advertise-client-urls", Some(self.client_urls_for(translation).join(","))),
+            // The new host may have no disk for it, and the directory may hold the WAL of an earlier member.
+            ("wal-dir", None),
+            ("force-new-cluster", None),
+        ];
+        changes.extend(as_existing(initial_cluster));
+        changes.extend(config.discovery().into_iter().map(|name| (name, None)));
+        for name in LISTENERS {
+            changes.extend(config.get(name).map(|urls| (name, Some(translation.listeners(urls)))));
+        }
+        let data_dir = self.own_path(translation, &self.data_dir);
+        changes.push(("data-dir", Some(data_dir)));
+        for name in TLS_SETTINGS {
+            changes.extend(config.path(name).map(|path| (name, Some(self.own_path(translation, &path)))));
+        }
+        if let Some(logs) = config.get("log-outputs") {
+            changes.push(("log-outputs", Some(self.own_path(translation, logs))));
+        }
+        config.on_host(&translation.to.hostname)?.with(&changes)
+    }
+
+    /// Where a host with this installation gets its unit file; `from_package` says whether the plan installs the package.
+    pub fn unit_source(&self, host: &EtcdFacts, from_package: bool) -> UnitSource {
+        let vendor_unit = self.config.files().iter().any(|file| file.role == FileRole::Unit && file.packaged);
+        let has_package = from_package || host.packaged;
+        // An earlier install by the console left a unit that overrides any vendor unit.
+        let overridden = host.local_unit.as_deref() == Some(UNIT);
+        if !vendor_unit || self.config.unit != GUIDES_UNIT {
+            UnitSource::SamePath
+        } else if self.packaged && has_package && !overridden {
+            UnitSource::Package
+        } else if self.packaged || has_package || overridden {
+            UnitSource::Local
+        } else {
+            UnitSource::SamePath
+        }
+    }
+
+    /// The files that give a new host the configuration `config`.
+    pub fn files_for(&self, config: &MemberConfig, unit: UnitSource) -> Vec<NewFile> {
+        let copy = |file: &ConfigFile| {
+            let path = match (file.role, unit) {
+                (FileRole::Unit, UnitSource::Package) => return None,
+                (FileRole::Unit, UnitSource::Local) => format!("/etc/systemd/system/{}", config.unit),
+                // A drop-in for all services belongs to the host.
+                (FileRole::DropIn, _) if parent(&file.loaded_as).ends_with("/service.d") => return None,
+                _ if file.loaded_as.starts_with("/lib/") => format!("/usr{}", file.loaded_as),
+                _ => file.loaded_as.clone(),
+            };
+            Some(NewFile { path, ownership: self.portable(&file.ownership), text: config.portable_text(file) })
+        };
+        config.files().iter().filter_map(copy).collect()
+    }
+
+    /// `ownership` with only the accounts that a new host is sure to have.
+    pub fn portable(&self, ownership: &Ownership) -> Ownership {
+        let (user, group) = (self.config.user.as_str(), self.config.group.as_str());
+        let owner = if ownership.owner == user { user } else { "root" };
+        Ownership::new(owner, if ownership.group == "root" { "root" } else { group }, ownership.mode)
+    }
+
+    /// The accounts, directories and files of the new member. `required` are files that the host must already have.
+    pub fn blueprint(&self, translation: &Translation, files: &[NewFile], required: &[String]) -> Blueprint {
+        let config = &self.config;
+        let data_dir = self.own_path(translation, &self.data_dir);
+        let named: Vec<(String, String)> =
+            self.named_files().into_iter().map(|path| (self.own_path(translation, &path), path)).collect();
+        let mut leaves = vec![(data_dir.as_str(), self.data_dir.as_str())];
+        leaves.extend(named.iter().map(|(own, original)| (parent(own), parent(original))));
+        let unchanged = [parent(&config.binary), config.working_directory.as_str()];
+        leaves.extend(files.iter().map(|file| parent(&file.path)).chain(unchanged).map(|dir| (dir, dir)));
+        // Sorted by path, so parents come first.
+        let mut directories = BTreeMap::new();
+        for (path, original) in leaves.into_iter().flat_map(|(own, original)| ancestors(own).zip(ancestors(original))) {
+            let found = self.ownership.get(original).map(|ownership| self.portable(ownership));
+            let ownership = found.unwrap_or_else(|| Ownership::new("root", "root", 0o755));
+            let shared = !path.contains("etcd") || (ownership.owner == "root" && ownership.group == "root");
+            directories.insert(path, Directory { path: path.into(), ownership, shared });
+        }
+        let ownership = Ownership::new(&config.user, &config.group, 0o700);
+        directories.insert(data_dir.as_str(), Directory { path: data_dir.clone(), ownership, shared: false });
+        let paths: Vec<String> = files.iter().map(|file| file.path.clone()).collect();
+        let unit_files = paths.iter().filter(|path| path.contains("/systemd/")).cloned().collect();
+        Blueprint {
+            footprint: Footprint { data_dir: data_dir.clone(), unit_files, ..self.footprint() },
+            group: config.group.clone(),
+            directories: directories.into_values().collect(),
+            files: paths.into_iter().chain(named.iter().map(|(own, _)| own.clone())).chain(required.to_vec()).collect(),
+        }
+    }
+
+    /// The layout that the console records for a new member.
+    pub fn layout(&self) -> Layout {
+        let yaml = self.config.files().iter().find(|file| file.role == FileRole::Yaml);
+        let conf = yaml.map(|file| file.loaded_as.clone()).unwrap_or_default();
+        Layout { unit: self.config.unit.clone(), conf, not_here: String::new() }
+    }
+}

@@ -1,0 +1,206 @@
+//! Reads the existing member whose layout new members copy.
+
+use super::identity::{Identity, Translation, distinct, url_address};
+use crate::{
+    certificates::TlsFiles,
+    config::MemberConfig,
+    membership::{PlanningContext, Seat},
+    provision,
+    steps::files::Ownership,
+};
+use futures::future::join_all;
+use quorate_domain::{
+    MemberId,
+    cluster::is_local_url,
+    host::HostSummary,
+    install::{BIN_DIR, Footprint},
+    names::{check_address, split_url},
+};
+use quorate_remote::{Command, Host, packages};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+
+/// The settings that name certificates, keys and trusted CAs.
+pub(super) const TLS_SETTINGS: [&str; 10] = [
+    "cert-file",
+    "key-file",
+    "client-cert-file",
+    "client-key-file",
+    "trusted-ca-file",
+    "peer-cert-file",
+    "peer-key-file",
+    "peer-client-cert-file",
+    "peer-client-key-file",
+    "peer-trusted-ca-file",
+];
+
+/// An existing member as the model for new members.
+pub(super) struct Template {
+    pub identity: Identity,
+    pub config: MemberConfig,
+    /// Its URLs in the member list.
+    pub peer_url: String,
+    pub client_urls: Vec<String>,
+    pub data_dir: String,
+    /// The settings of the other members. A path that they share is not named after one member.
+    pub shared: Vec<String>,
+    pub tls: TlsFiles,
+    /// Whether its etcd was installed by the package manager.
+    pub packaged: bool,
+    /// The ownership of [`Self::directories`].
+    pub ownership: BTreeMap<String, Ownership>,
+}
+
+impl Template {
+    /// Reads a member that stays, preferably a healthy one with the cluster's usual ports.
+    ///
+    /// # Errors
+    /// No member's configuration can be read.
+    pub async fn read(scene: &PlanningContext, without: &[MemberId]) -> Result<Self, String> {
+        let (seat, mut template) = Self::choose(scene, without)?;
+        let failed = |why: String| format!("{}: {why}", seat.name());
+        let host = seat.connection.as_ref().ok_or_else(|| failed("host not connected".into()))?;
+        let hostname = host.run_ok(Command::new(["uname", "-n"])).await.map_err(|error| failed(error.to_string()))?;
+        hostname.text().trim().clone_into(&mut template.identity.hostname);
+        if template.identity.address.parse::<IpAddr>().is_err() {
+            template.identity.address = peer_address(host, &template).await;
+        }
+        template.tls = TlsFiles::read(host, &template.config).await.map_err(failed)?;
+        template.ownership = provision::ownership(host, template.directories()).await.map_err(failed)?;
+        if template.footprint().bin_dir == BIN_DIR {
+            let known = packages::look(host).await.map_err(|error| failed(error.to_string()))?;
+            let pins = known.and_then(|known| known.of(scene.version())).unwrap_or_default();
+            template.packaged = pins.first().is_some_and(|server| server.installed.is_some());
+        }
+        Ok(template)
+    }
+
+    /// The member to copy, with the values that are known without contacting its host again.
+    pub fn choose<'s>(scene: &'s PlanningContext, without: &[MemberId]) -> Result<(&'s Seat, Self), String> {
+        let staying: Vec<&Seat> = scene.seats.iter().filter(|seat| !without.contains(&seat.listed.id)).collect();
+        let port = |url: &str| split_url(url).map_or(0, |(_, port)| port);
+        let unusual = |seat: &Seat| (port(&seat.member().client_url), port(&seat.member().peer_url)) != scene.ports();
+        let readable = staying.iter().filter_map(|seat| Some((*seat, seat.config.as_ref().ok()?)));
+        let Some((seat, config)) = readable.min_by_key(|(seat, _)| (!seat.standing.healthy, unusual(seat))) else {
+            let why = |seat: &&Seat| Some(format!("{}: {}", seat.name(), seat.config.as_ref().err()?));
+            return Err(staying.iter().filter_map(why).collect::<Vec<_>>().join("; "));
+        };
+        let others = staying.iter().filter(|other| other.listed.id != seat.listed.id);
+        let others = others.filter_map(|other| other.config.as_ref().ok());
+        let (member, facts) = (seat.member(), seat.host.as_ref().and_then(|host| host.facts.as_ref()));
+        let recorded = seat.record.as_ref().map(|record| record.data_dir.clone()).filter(|dir| !dir.is_empty());
+        let data_dir = config.path("data-dir").or(recorded);
+        let template = Self {
+            identity: Identity {
+                name: member.name,
+                hostname: String::new(),
+                address: url_address(&member.peer_url),
+                addresses: facts.map(|facts| facts.addresses.clone()).unwrap_or_default(),
+            },
+            config: config.clone(),
+            peer_url: member.peer_url,
+            client_urls: distinct(std::iter::once(member.client_url).chain(seat.listed.client_urls.clone())),
+            data_dir: data_dir
+                .ok_or_else(|| format!("{}: data-dir is not set", seat.name()))?
+                .trim_end_matches('/')
+                .into(),
+            shared: others.flat_map(|config| config.settings().values().cloned()).collect(),
+            tls: TlsFiles::default(),
+            packaged: false,
+            ownership: BTreeMap::new(),
+        };
+        Ok((seat, template))
+    }
+
+    /// Its paths and names.
+    pub fn footprint(&self) -> Footprint {
+        Footprint {
+            data_dir: self.data_dir.clone(),
+            bin_dir: parent(&self.config.binary).into(),
+            unit: self.config.unit.clone(),
+            user: self.config.user.clone(),
+            unit_files: Vec::new(),
+        }
+    }
+
+    /// The new member's version of one of its paths.
+    pub fn own_path(&self, translation: &Translation, path: &str) -> String {
+        if self.shared.iter().any(|value| value == path) { path.to_owned() } else { translation.rename(path) }
+    }
+
+    /// Its certificates, keys, trusted CAs and log files.
+    pub fn named_files(&self) -> Vec<String> {
+        let logs = self.config.get("log-outputs").unwrap_or_default().split(',');
+        let logs =
+            logs.map(|output| output.trim_matches(['[', ']', '"', '\'', ' '])).filter(|log| log.starts_with('/'));
+        TLS_SETTINGS.iter().filter_map(|name| self.config.path(name)).chain(logs.map(str::to_owned)).collect()
+    }
+
+    /// Every directory that it needs, with its ancestors.
+    fn directories(&self) -> Vec<String> {
+        let config = &self.config;
+        let mut files = self.named_files();
+        files.extend(config.files().iter().map(|file| file.loaded_as.clone()).chain([config.binary.clone()]));
+        let leaves =
+            files.iter().map(|file| parent(file)).chain([self.data_dir.as_str(), config.working_directory.as_str()]);
+        distinct(leaves.flat_map(ancestors).map(str::to_owned))
+    }
+
+    /// For each DNS name that it advertises, a name that resolves to the new member on all of `peers`.
+    pub async fn dns_names(
+        &self,
+        translation: &Translation,
+        host: &HostSummary,
+        peers: &[&Arc<Host>],
+    ) -> BTreeMap<String, String> {
+        let (mut names, to) = (BTreeMap::new(), &translation.to);
+        for old in self.advertised_names() {
+            let for_peers = old == url_address(&self.peer_url);
+            let own = |address: &String| *address == to.address || (!for_peers && to.addresses.contains(address));
+            let candidates = distinct([translation.rename(&old), to.hostname.clone(), host.address.clone()]);
+            for name in candidates.into_iter().filter(|name| is_dns_name(name)) {
+                let answers = join_all(peers.iter().map(|peer| resolve(peer, &name))).await;
+                if answers.iter().all(|addresses| addresses.iter().any(own)) {
+                    names.insert(old.clone(), name);
+                    break;
+                }
+            }
+        }
+        names
+    }
+
+    /// The DNS names in its advertised URLs.
+    pub fn advertised_names(&self) -> Vec<String> {
+        let urls = std::iter::once(&self.peer_url).chain(&self.client_urls).filter(|url| !is_local_url(url));
+        distinct(urls.map(|url| url_address(url)).filter(|host| is_dns_name(host)))
+    }
+}
+
+fn is_dns_name(host: &str) -> bool {
+    host.parse::<IpAddr>().is_err() && check_address(host).is_ok()
+}
+
+/// The IP address behind the name that the member advertises to peers; empty if it is unknown.
+async fn peer_address(host: &Host, template: &Template) -> String {
+    let listeners = template.config.get("listen-peer-urls").unwrap_or_default().split(',').map(str::trim);
+    let mut found = distinct(listeners.filter(|url| !is_local_url(url)).map(url_address));
+    found.extend(resolve(host, &template.identity.address).await);
+    let routable = |address: &String| address.parse::<IpAddr>().is_ok_and(|ip| !ip.is_loopback());
+    found.into_iter().find(routable).unwrap_or_default()
+}
+
+/// The addresses that `name` has on `host`.
+async fn resolve(host: &Host, name: &str) -> Vec<String> {
+    let Ok(output) = host.run(Command::new(["getent", "ahosts", "--", name])).await else { return Vec::new() };
+    distinct(output.text().lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned))
+}
+
+/// The directory that contains `path`; empty for the root.
+pub(super) fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(dir, _)| dir)
+}
+
+/// An absolute path and its ancestors below the root, longest first.
+pub(super) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(path.trim_end_matches('/')), |path| Some(parent(path)))
+        .take_while(|path| path.starts_with('/'))
+}

@@ -1,0 +1,219 @@
+use super::{
+    identity::Identity,
+    look::{default_source, names_are_free, template_checks, vacate},
+    tls::Sources,
+    *,
+};
+use crate::{
+    certificates::{KeyPairFiles, Side, TlsFiles, TrustFile},
+    effect::{Effect, PkiWork},
+    error::PlanError,
+    kinds::install_cluster::tests::{facts, host},
+    membership::sample,
+    steps::files::Ownership,
+};
+use quorate_domain::{
+    Timestamp,
+    packages::{Package, PackageManager, Packages},
+    pki::ClusterPki,
+    plan::Verdict,
+    version::{Arch, Version},
+};
+use quorate_pki::{Authority, inspect};
+use std::collections::BTreeMap;
+
+const NOW: Timestamp = Timestamp(1_800_000_000_000);
+
+fn template(scene: &PlanningContext) -> Template {
+    let (_, mut template) = Template::choose(scene, &[]).expect("a readable member");
+    template.identity.hostname.clone_from(&template.identity.name);
+    template
+}
+
+fn translation(template: &Template, host: &HostSummary) -> Translation {
+    let (name, address) = (host.name.clone(), host.address.clone());
+    let to = Identity { hostname: name.clone(), name, addresses: vec![address.clone()], address };
+    Translation { from: template.identity.clone(), to, dns: BTreeMap::new() }
+}
+
+/// The hosts with these numbers join `scene` after `leaving` were removed.
+pub(crate) fn joining(scene: &PlanningContext, numbers: &[u8], leaving: &[&Seat]) -> Joining {
+    let hosts: Vec<HostSummary> = numbers.iter().map(|n| host(*n)).collect();
+    let member =
+        |h: &HostSummary| InstallMember { host: h.id.clone(), name: h.name.clone(), address: h.address.clone() };
+    let request = JoinRequest {
+        members: &mut hosts.iter().map(member).collect(),
+        source: &mut None,
+        download_url: &mut "http://mirror".to_owned(),
+        token: "20261125-ab12cd34",
+        leaving,
+    };
+    let (mut joining, template) = (Joining::new(scene, &request, hosts.clone()), template(scene));
+    let translations = hosts.iter().map(|host| translation(&template, host)).collect();
+    let installed = vec![EtcdFacts::default(); hosts.len()];
+    let blueprints = joining.derive(scene, &template, translations, &installed).expect("a configuration");
+    joining.survey = Survey::of(hosts.iter().map(facts).collect());
+    joining.survey.hosts.iter_mut().zip(blueprints).for_each(|(seen, blueprint)| seen.blueprint = blueprint);
+    joining.release = Resolved::of_archive(&joining.params, Arch::Amd64, "ab12");
+    joining
+}
+
+#[test]
+fn members_join_one_at_a_time_and_each_lists_the_earlier_ones() {
+    let scene = sample::scene(3, &[]);
+    let two = joining(&scene, &[4, 5], &[]);
+    assert_eq!(sample::names(&two.target(&scene, 0)), ["lab1", "lab2", "lab3"]);
+    assert_eq!(sample::names(&two.target(&scene, 2)), ["lab1", "lab2", "lab3", "lab4", "lab5"]);
+    let members = |i: usize| two.new[i].config.get("initial-cluster").expect("set");
+    assert!(members(0).ends_with("lab3=http://10.77.0.13:2380,lab4=http://10.77.0.14:2380"));
+    assert!(members(1).ends_with("lab4=http://10.77.0.14:2380,lab5=http://10.77.0.15:2380"));
+    let steps = two.steps(&scene, false);
+    let keys: Vec<&str> = steps.iter().map(|step| step.key.as_str()).collect();
+    let at = keys.iter().position(|key| *key == "add_lab4").expect("step");
+    assert_eq!(keys[at..at + 5], ["add_lab4", "start_lab4", "catch_up_lab4", "promote_lab4", "add_lab5"]);
+    let updated = &steps.iter().find(|step| step.key == "later_members").expect("step").lanes;
+    assert_eq!(updated.len(), 1);
+    assert!(serde_json::to_string(&updated[0].actions).expect("json").contains("lab5=http://10.77.0.15:2380"));
+    assert!(!joining(&scene, &[4], &[]).steps(&scene, false).iter().any(|step| step.key == "later_members"));
+}
+
+#[test]
+fn a_rollback_removes_the_member_before_it_stops_etcd() {
+    let scene = sample::scene(1, &[]);
+    let steps = joining(&scene, &[4], &[]).steps(&scene, false);
+    let lane = |key: &str| &steps.iter().find(|step| step.key == key).expect("step").lanes[0];
+    let undo = |key: &str| serde_json::to_string(&lane(key).undo).expect("json");
+    assert!(undo("promote_lab4").contains("\"remove\"") && undo("add_lab4").contains("\"remove\""));
+    assert!(undo("start_lab4").contains("disable"));
+    let started = serde_json::to_string(&lane("start_lab4").actions).expect("json");
+    assert!(started.contains("/var/lib/etcd/member/wal") && !started.contains("is-active"), "{started}");
+}
+
+#[test]
+fn a_host_is_free_only_of_what_the_removal_stops_and_moves_aside() {
+    let mut scene = sample::scene(3, &[]);
+    let failed = |scene: &PlanningContext| -> Vec<String> {
+        let leaving = [&scene.seats[2]];
+        let mut new = joining(scene, &[3], &leaving);
+        new.hosts[0].cluster = Some(scene.record.id.clone());
+        if let Ok(facts) = &mut new.survey.hosts[0].facts {
+            (facts.etcd.running, facts.etcd.data_dir_has_member) = (true, true);
+        }
+        vacate(&mut new.hosts[0], &mut new.survey.hosts[0], &leaving, &new.params);
+        let checks = new.survey.checks(&new.params, &new.hosts).into_iter();
+        checks.filter(|check| check.verdict == Verdict::Fail).map(|check| check.name).collect()
+    };
+    assert_eq!(failed(&scene), Vec::<String>::new());
+    // The member was down when the cluster was adopted.
+    if let Some(record) = &mut scene.seats[2].record {
+        (record.data_dir, record.layout.unit) = (String::new(), String::new());
+    }
+    assert_eq!(failed(&scene), ["etcd_running", "data_dir"]);
+}
+
+#[test]
+fn a_removed_member_is_not_listed() {
+    let scene = sample::scene(3, &[3]);
+    let one = joining(&scene, &[4], &[&scene.seats[2]]);
+    assert_eq!(sample::names(&one.target(&scene, 1)), ["lab1", "lab2", "lab4"]);
+    let wanted = "lab1=http://10.77.0.11:2380,lab2=http://10.77.0.12:2380,lab4=http://10.77.0.14:2380";
+    assert_eq!(one.initial_cluster(&scene, 1), wanted);
+    assert_eq!(one.records(&scene, 0).len(), 2);
+}
+
+#[test]
+fn a_name_or_an_address_of_another_member_is_refused_at_its_field() {
+    let scene = sample::scene(3, &[]);
+    let fields = |name: &str, address: &str| {
+        let member = InstallMember { host: host(4).id, name: name.into(), address: address.into() };
+        match names_are_free(&scene, &[member], &[]) {
+            Err(PlanError::Invalid(errors)) => errors.into_iter().map(|e| e.field).collect(),
+            _ => Vec::new(),
+        }
+    };
+    assert_eq!(fields("lab2", "10.77.0.14"), ["members.0.name"]);
+    assert_eq!(fields("lab4", "10.77.0.13"), ["members.0.address"]);
+    assert!(fields("lab4", "10.77.0.14").is_empty());
+}
+
+#[test]
+fn only_the_members_own_settings_change() {
+    let mut scene = sample::scene(1, &[]);
+    scene.seats[0].config = Ok(MemberConfig::of_environment(
+        "ETCD_NAME=lab1\nETCD_DATA_DIR=/data/lab1.etcd\nETCD_WAL_DIR=/wal\nETCD_DISCOVERY_SRV=example.net\n\
+         ETCD_LISTEN_PEER_URLS=https://0.0.0.0:2380\nETCD_LISTEN_METRICS_URLS=http://10.77.0.11:2381\n\
+         ETCD_PEER_KEY_FILE=/etc/ssl/member-lab1-key.pem\nETCD_FORCE_NEW_CLUSTER=true\nETCD_LOG_LEVEL=warn\n",
+    ));
+    scene.seats[0].listed.peer_urls = vec!["https://10.77.0.11:2380".into()];
+    let new = joining(&scene, &[4], &[]).new.remove(0);
+    for (name, wanted) in [
+        ("name", Some("lab4")),
+        ("data-dir", Some("/data/lab4.etcd")),
+        ("initial-advertise-peer-urls", Some("https://10.77.0.14:2380")),
+        ("advertise-client-urls", Some("http://10.77.0.14:2379")),
+        ("listen-peer-urls", Some("https://0.0.0.0:2380")),
+        ("listen-metrics-urls", Some("http://10.77.0.14:2381")),
+        ("peer-key-file", Some("/etc/ssl/member-lab4-key.pem")),
+        ("log-level", Some("warn")),
+        ("wal-dir", None),
+        ("discovery-srv", None),
+        ("force-new-cluster", None),
+    ] {
+        assert_eq!(new.config.get(name), wanted, "{name}");
+    }
+    assert_eq!((new.record.data_dir.as_str(), new.record.layout.conf.as_str()), ("/data/lab4.etcd", ""));
+    let checks = template_checks(&template(&scene));
+    assert_eq!(checks.iter().map(|check| check.name.as_str()).collect::<Vec<_>>(), ["wal_dir"]);
+}
+
+#[test]
+fn the_default_source_is_the_package_only_where_the_members_use_it_and_the_host_offers_it() {
+    let version = Version::new(3, 5, 16);
+    let offering = |offered: &str| {
+        let package = Package { name: "etcd".into(), installed: None, held: false, offered: vec![offered.into()] };
+        let mut facts = facts(&host(4));
+        facts.packages = Some(Packages { manager: PackageManager::Dnf, can_hold: true, packages: vec![package] });
+        [Some(facts)]
+    };
+    assert_eq!(default_source(true, version, &offering("3.5.16-1")), BinarySource::Package);
+    assert_eq!(default_source(true, version, &offering("3.5.30-1")), BinarySource::Download);
+    assert_eq!(default_source(false, version, &offering("3.5.16-1")), BinarySource::Download);
+}
+
+#[test]
+fn a_certificate_comes_from_the_ca_or_stays_on_the_host_and_has_an_allowed_common_name() {
+    let ca = Authority::generate("ca", NOW).expect("a CA");
+    let files = |common_name: &str, names: &[&str]| {
+        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let info = inspect(&ca.issue_member(common_name, &names, NOW).expect("issued").certificate).expect("valid");
+        let (sides, ownership) = (vec![Side::Peer], Ownership::new("root", "root", 0o644));
+        let (certificate, key, pem) = ("/tls/own.pem".into(), "/tls/own.key".into(), ca.pair().certificate.clone());
+        let pair = KeyPairFiles { sides: sides.clone(), certificate, key, ownership: ownership.clone(), info };
+        let trust = TrustFile { sides, path: "/tls/ca.pem".into(), ownership, pem, cas: Vec::new() };
+        TlsFiles { pairs: vec![pair], trust: vec![trust] }
+    };
+    let mut scene = sample::scene(1, &[]);
+    scene.seats[0].config = Ok(MemberConfig::of_environment("ETCD_NAME=lab1\nETCD_PEER_CERT_ALLOWED_CN=peers\n"));
+    let mut template = template(&scene);
+    template.tls = files("lab1", &["10.77.0.11", "lab1", "balancer.example.net"]);
+    let new = joining(&scene, &[4], &[]).new.remove(0);
+    let plan = |pki: &ClusterPki, present: &TlsFiles| {
+        template.certificates(&new.translation, &new.config, &Sources { pki, present, now: NOW })
+    };
+    let verdict = |present: &TlsFiles| plan(&ClusterPki::default(), present).checks[0].verdict;
+    assert_eq!(verdict(&TlsFiles::default()), Verdict::Fail);
+    assert_eq!(verdict(&files("peers", &["10.77.0.14"])), Verdict::Pass);
+    assert_eq!(verdict(&files("peers", &["10.77.0.15"])), Verdict::Fail);
+    assert_eq!(verdict(&files("lab4", &["10.77.0.14"])), Verdict::Fail);
+
+    let pki = ClusterPki { current: inspect(&ca.pair().certificate).ok(), ..ClusterPki::default() };
+    let issued = plan(&pki, &TlsFiles::default());
+    assert_eq!(issued.paths, ["/tls/ca.pem", "/tls/own.pem", "/tls/own.key"]);
+    let Effect::Pki(PkiWork::WriteCertificate { common_name, names, .. }) = &issued.actions[1].effect else {
+        panic!("{:?}", issued.actions)
+    };
+    assert_eq!(common_name, "peers");
+    let mut names = names.clone();
+    names.sort();
+    assert_eq!(names, ["10.77.0.14", "balancer.example.net", "lab4"]);
+}

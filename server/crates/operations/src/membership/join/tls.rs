@@ -1,0 +1,166 @@
+//! The certificates of a new member. The template's trusted CAs are copied; its private keys are never read.
+
+use super::{
+    copy::NewFile,
+    identity::{Translation, distinct, url_address},
+    template::Template,
+};
+use crate::{
+    certificates::{self, KeyPairFiles, Side, TlsFiles},
+    config::MemberConfig,
+    effect::{Action, Issuer, PkiWork},
+};
+use quorate_domain::{
+    Timestamp,
+    cluster::is_local_url,
+    names::is_loopback,
+    pki::{CertificateInfo, ClusterPki},
+    plan::{Check, Verdict},
+};
+
+/// The system's own CA bundles, which must not be overwritten.
+const SYSTEM_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-", "/etc/pki/tls/certs/ca-bundle", "/etc/pki/ca-trust/extracted/"];
+
+/// The TLS files to write on a new host.
+#[derive(Default)]
+pub(super) struct Certificates {
+    /// The paths that `actions` write.
+    pub paths: Vec<String>,
+    pub actions: Vec<Action>,
+    pub checks: Vec<Check>,
+}
+
+/// The sources from which a new member can get its certificates.
+pub(super) struct Sources<'a> {
+    pub pki: &'a ClusterPki,
+    /// The files that the new host already has at the new member's paths.
+    pub present: &'a TlsFiles,
+    pub now: Timestamp,
+}
+
+impl Template {
+    /// The files that etcd needs and the console does not copy: token signing keys and revocation lists.
+    pub fn required_files(&self) -> Vec<String> {
+        let options = self.config.get("auth-token").unwrap_or_default().split(',');
+        let keys = options.filter_map(|option| option.strip_prefix("pub-key=").or(option.strip_prefix("priv-key=")));
+        let lists = ["client-crl-file", "peer-crl-file"].into_iter().filter_map(|name| self.config.path(name));
+        distinct(keys.filter(|path| path.starts_with('/')).map(str::to_owned).chain(lists))
+    }
+
+    /// The TLS files for a new member with the configuration `config`. Empty without TLS and with `auto-tls`.
+    pub fn certificates(
+        &self,
+        translation: &Translation,
+        config: &MemberConfig,
+        sources: &Sources<'_>,
+    ) -> Certificates {
+        let mut planned = Certificates::default();
+        for trust in self.tls.trust.iter().filter(|file| !SYSTEM_BUNDLES.iter().any(|own| file.path.starts_with(own))) {
+            let path = self.own_path(translation, &trust.path);
+            let file = NewFile { path, ownership: self.portable(&trust.ownership), text: trust.pem.clone() };
+            planned.actions.push(file.put(None));
+            planned.paths.push(file.path);
+        }
+        for pair in &self.tls.pairs {
+            let (certificate, key) =
+                (self.own_path(translation, &pair.certificate), self.own_path(translation, &pair.key));
+            let needs = Needs::of(config, pair, &translation.to.name);
+            let issuer = needs.issuer(sources.pki, &self.tls, sources.now);
+            let present = sources.present.pairs.iter().find(|pair| pair.certificate == certificate);
+            match issuer {
+                Ok(issuer) => {
+                    planned.paths.extend([certificate.clone(), key.clone()]);
+                    let write = PkiWork::WriteCertificate {
+                        issuer,
+                        common_name: needs.common_name(translation.rename(&pair.info.common_name)),
+                        names: needs.all_names(translation, config, &pair.info),
+                        certificate,
+                        key,
+                        owner: config.user.clone(),
+                        group: config.group.clone(),
+                    };
+                    planned.actions.push(write.into());
+                }
+                Err(_) if present.is_some_and(|pair| needs.met_by(&pair.info, &self.tls, sources.now)) => {
+                    let answer = format!("keeps the certificate in {certificate}, which the members trust");
+                    planned.checks.push(Check::new("certificate", needs.member, Verdict::Pass, answer, ""));
+                }
+                Err(check) if planned.checks.contains(&check) => {}
+                Err(check) => planned.checks.push(check),
+            }
+        }
+        planned.paths = distinct(planned.paths);
+        planned
+    }
+}
+
+/// What the other members and clients require of one certificate of a new member.
+struct Needs<'a> {
+    member: &'a str,
+    /// The subject alternative names that it must have.
+    names: Vec<String>,
+    /// The Common Names that peers accept; empty for any.
+    allowed: Vec<&'a str>,
+}
+
+impl<'a> Needs<'a> {
+    fn of(config: &'a MemberConfig, pair: &KeyPairFiles, member: &'a str) -> Self {
+        let (mut names, mut allowed) = (Vec::new(), Vec::new());
+        if pair.sides.contains(&Side::Client) {
+            names.extend(list(config, "advertise-client-urls").map(url_address));
+        }
+        if pair.sides.contains(&Side::Peer) {
+            names.extend(list(config, "initial-advertise-peer-urls").map(url_address));
+            let hostnames: Vec<&str> = list(config, "peer-cert-allowed-hostname").collect();
+            if !hostnames.iter().any(|hostname| names.iter().any(|name| name == hostname)) {
+                names.extend(hostnames.first().map(|hostname| (*hostname).to_owned()));
+            }
+            allowed.extend(list(config, "peer-cert-allowed-cn"));
+        }
+        Self { member, names: distinct(names), allowed }
+    }
+
+    fn allows(&self, common_name: &str) -> bool {
+        self.allowed.is_empty() || self.allowed.contains(&common_name)
+    }
+
+    fn common_name(&self, preferred: String) -> String {
+        self.allowed.first().filter(|_| !self.allows(&preferred)).map_or(preferred, |name| (*name).to_owned())
+    }
+
+    fn issuer(&self, pki: &ClusterPki, peers: &TlsFiles, now: Timestamp) -> Result<Issuer, Check> {
+        let issuer = certificates::issuer(pki, self.member, &self.names, peers, now)?;
+        match (&issuer, pki.supplied.get(self.member)) {
+            (Issuer::Supplied { .. }, Some(info)) if !self.allows(&info.common_name) => {
+                let answer = format!("peer-cert-allowed-cn rejects the uploaded certificate \"{}\"", info.subject);
+                let advice = format!("Upload a certificate with the Common Name {}", self.allowed.join(" or "));
+                Err(Check::new("certificate", self.member, Verdict::Fail, answer, advice))
+            }
+            _ => Ok(issuer),
+        }
+    }
+
+    /// Judges a certificate on the host by the rules for an uploaded certificate.
+    fn met_by(&self, info: &CertificateInfo, peers: &TlsFiles, now: Timestamp) -> bool {
+        let supplied = [(self.member.to_owned(), info.clone())].into();
+        self.issuer(&ClusterPki { supplied, ..ClusterPki::default() }, peers, now).is_ok()
+    }
+
+    /// The names for a new certificate. Those of the template's certificate can include a load balancer.
+    fn all_names(&self, translation: &Translation, config: &MemberConfig, model: &CertificateInfo) -> Vec<String> {
+        let listeners =
+            list(config, "listen-client-urls").filter(|url| !is_local_url(url) || is_loopback(&url_address(url)));
+        let inherited = model.names.iter().filter(|name| !translation.from.addresses.contains(name));
+        let mut names = self.names.clone();
+        // etcd compares a peer's source address with its certificate.
+        names.push(translation.to.address.clone());
+        names.extend(listeners.map(url_address).chain(inherited.map(|name| translation.rename(name))));
+        distinct(names)
+    }
+}
+
+fn list<'a>(config: &'a MemberConfig, setting: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let values = config.get(setting).unwrap_or_default().split(',');
+    values.map(|value| value.trim_matches(['[', ']', '"', '\'', ' '])).filter(|value| !value.is_empty())
+}

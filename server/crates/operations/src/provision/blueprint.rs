@@ -1,0 +1,39 @@
+//! The user, directories and files that etcd gets on one host.
+
+use crate::steps::{accounts, files::Ownership};
+use quorate_domain::install::Footprint;
+
+/// The layout of a new member on its host.
+#[derive(Clone, Debug)]
+pub(crate) struct Blueprint {
+    /// The data directory, the directory of the binaries, the unit and the user.
+    pub footprint: Footprint,
+    /// The group that etcd runs as.
+    pub group: String,
+    /// The directories that must exist, parents first.
+    pub directories: Vec<Directory>,
+    /// The files for which the plan must know whether they exist.
+    pub files: Vec<String>,
+}
+
+/// A directory that a new member needs.
+#[derive(Clone, Debug)]
+pub(crate) struct Directory {
+    pub path: String,
+    pub ownership: Ownership,
+    /// Other software may use it, so an existing directory keeps its owner and mode.
+    pub shared: bool,
+}
+
+impl Blueprint {
+    /// The console's own layout.
+    pub fn standard(data_dir: &str) -> Self {
+        let own = |path: &str, mode| Directory { path: path.into(), ownership: accounts::own(mode), shared: false };
+        Self {
+            footprint: Footprint::new(data_dir),
+            group: accounts::USER.into(),
+            directories: vec![own("/etc/etcd", 0o755), own(data_dir, 0o700)],
+            files: Vec::new(),
+        }
+    }
+}
