@@ -125,7 +125,7 @@ fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
 
 fn looked_at(condition: &Condition) -> Option<&ClusterTarget> {
     match condition {
-        Condition::Succeeds { .. } | Condition::Prints { .. } => None,
+        Condition::Succeeds { .. } | Condition::Prints { .. } | Condition::Serves { .. } => None,
         Condition::MembersAgree { cluster, .. }
         | Condition::CaughtUp { cluster, .. }
         | Condition::ContentIs { cluster, .. }
