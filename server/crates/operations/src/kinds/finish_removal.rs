@@ -6,7 +6,6 @@ use super::restore_in_place::settings;
 use crate::{
     config::{ConfigFile, MemberConfig},
     context::Planner,
-    discover,
     effect::{Action, ClusterTarget, Condition, Effect, HostPart, Place},
     error::PlanError,
     plan::{Lane, Plan, Step},
@@ -20,7 +19,6 @@ use crate::{
 use quorate_domain::{
     host::HostSummary,
     host_task::{FinishRemovalParams, HostTask},
-    names::split_url,
     operation::OperationKind,
     plan::{Check, Verdict},
 };
@@ -129,22 +127,14 @@ fn compose(
     })
 }
 
-/// The task with what is known of its etcd. How the one of a member is started whose host was registered late was never seen, so
-/// what listens at its peer port now is asked.
+/// The task with its member's layout, which is discovered now if the host was registered after the adoption.
 async fn as_it_lies(planner: &Planner, host: &HostSummary, task: HostTask) -> Result<HostTask, String> {
     if task.layout.steerable().is_ok() && !task.data_dir.is_empty() {
         return Ok(task);
     }
-    let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
-    let (_, port) = split_url(&task.peer_url)?;
-    let found = discover::processes(&connection).await?.into_iter().find(|process| process.ports.contains(&port));
-    let found = found.ok_or_else(|| {
-        format!(
-            "cannot detect how etcd is started: no etcd process is listening on port {port}. Check the host manually"
-        )
-    })?;
-    found.layout.steerable()?;
-    Ok(HostTask { layout: found.layout, data_dir: found.data_dir, ..task })
+    let (layout, data_dir) = planner.discover_member(host, std::slice::from_ref(&task.peer_url)).await?;
+    layout.steerable()?;
+    Ok(HostTask { layout, data_dir, ..task })
 }
 
 /// Looks at the host. What cannot be seen is an error in words.
