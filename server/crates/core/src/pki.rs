@@ -222,7 +222,7 @@ impl Pki {
     /// A plan names a CA by its slot, so the slots must not change between the steps of an operation.
     async fn begin_when_idle(&self, record: &ClusterRecord) -> Result<Tx, CoreError> {
         let mut tx = self.store.begin().await?;
-        match tx.unfinished_operation_on(record).await? {
+        match tx.unfinished_operation_on(&record.id).await?.map(|operation| operation.id) {
             Some(id) => {
                 Err(CoreError::conflict(format!("Operation {id} is in progress on {}; finish it first", record.name)))
             }

@@ -7,11 +7,7 @@ use crate::{
     secrets::sealed,
     tx::{Db, Query},
 };
-use quorate_domain::{
-    ClusterId, OperationId, SecretId,
-    cluster::{ClusterRecord, Scheme},
-    pki::CaSlot,
-};
+use quorate_domain::{ClusterId, SecretId, cluster::Scheme, pki::CaSlot};
 use secrecy::SecretString;
 
 pub(crate) const PURPOSE: &str = "private key of a certificate";
@@ -174,13 +170,5 @@ impl Tx {
                 .bind(access.map(SecretId::as_str))
                 .bind(cluster.as_str());
         self.change(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
-    }
-
-    /// The unfinished operation on a cluster.
-    ///
-    /// # Errors
-    /// The database failed.
-    pub async fn unfinished_operation_on(&mut self, cluster: &ClusterRecord) -> Result<Option<OperationId>> {
-        self.claim_of_cluster(Some(&cluster.id), &cluster.name).await
     }
 }
