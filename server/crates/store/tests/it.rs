@@ -10,6 +10,7 @@ mod audit_chain;
 #[cfg(test)]
 #[path = "it/certificates.rs"]
 mod certificates;
+#[cfg(test)]
 #[path = "it/claims.rs"]
 mod claims;
 #[cfg(test)]
