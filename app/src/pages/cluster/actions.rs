@@ -12,7 +12,7 @@ use crate::{
     data::{Boxed, memo},
     kinds,
     live::ClusterSignal,
-    pages::hosts::{host_state, live_hosts},
+    pages::hosts::{host_state, reachable_hosts},
     routes,
     session::Session,
 };
@@ -119,11 +119,10 @@ pub(super) fn ready_hosts(view: ClusterSignal) -> AnyView {
         view.with(|v| v.operation.is_none() && blocked(v).is_none())
             && capabilities.refusal(OperationKind::AddMember).is_none()
     });
-    // The browser loads the hosts when the event stream connects.
-    let hosts = live_hosts(Vec::new());
+    let hosts = reachable_hosts(is_ready);
     let offers = memo(move || {
         let offer = |host: &HostSummary| (format!("{wizard}?host={}", host.id), format!("Add {}", host.name));
-        hosts.with(|all| all.iter().filter(|host| is_ready(host)).take(HOSTS_OFFERED).map(offer).collect::<Vec<_>>())
+        hosts.with(|all| all.iter().take(HOSTS_OFFERED).map(offer).collect::<Vec<_>>())
     });
     let row = move || {
         let offered = offers.get();

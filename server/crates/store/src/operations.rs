@@ -232,10 +232,7 @@ impl Tx {
     }
 
     /// The unfinished operation on a cluster, found by its id or its name.
-    ///
-    /// # Errors
-    /// The database failed.
-    pub async fn claim_of_cluster(&mut self, id: Option<&ClusterId>, name: &str) -> Result<Option<OperationId>> {
+    pub(crate) async fn claim_of_cluster(&mut self, id: Option<&ClusterId>, name: &str) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over')
                  AND (cluster = ? OR (cluster_name <> '' AND cluster_name = ?)) LIMIT 1",

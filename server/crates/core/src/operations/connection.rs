@@ -170,11 +170,8 @@ impl Operations {
 
         let mut tx = self.store.begin().await?;
         // An operation's steps contain the member records, and would overwrite this one.
-        if let Some(by) = tx.claim_of_cluster(Some(id), &record.name).await? {
-            return Err(CoreError::conflict(format!(
-                "Operation {by} is in progress on {}; finish it first",
-                record.name
-            )));
+        if let Some(operation) = tx.unfinished_operation_on(id).await? {
+            return Err(CoreError::conflict(format!("Operation {} is in progress; finish it first", operation.id)));
         }
         let mut members = tx.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?.members;
         match members.iter_mut().find(|member| is_same(member)) {
