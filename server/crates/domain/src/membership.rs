@@ -4,7 +4,7 @@
 
 mod urls;
 
-pub use urls::{UpdateUrlsParams, listen_urls, own_listen_urls};
+pub use urls::{UpdateUrlsParams, listen_urls};
 
 use crate::{
     ids::{ClusterId, HostId, MemberId},

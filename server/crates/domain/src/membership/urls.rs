@@ -129,21 +129,6 @@ pub fn listen_urls(present: &str, from: &str, to: &str) -> Result<String, String
     Ok(urls.join(","))
 }
 
-/// Where a new member at `address` listens for what another one listens for at `present`: everywhere and on loopback as that one does,
-/// else at its own address. What is no URL with a port is left out.
-pub fn own_listen_urls(present: &str, address: &str) -> String {
-    let mut urls: Vec<String> = Vec::new();
-    for url in present.split(',').map(str::trim) {
-        let (Ok((host, port)), Some((scheme, _))) = (split_url(url), url.split_once("://")) else { continue };
-        let host = if everywhere(&host) || is_loopback(&host) { host.as_str() } else { address };
-        let own = format!("{scheme}://{}:{port}", url_host(host));
-        if !urls.contains(&own) {
-            urls.push(own);
-        }
-    }
-    urls.join(",")
-}
-
 /// Whether a listener there takes connections to every address of its host.
 fn everywhere(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
@@ -242,15 +227,6 @@ mod tests {
         assert_eq!(to("http://db1:2389", CLIENT), ok("http://10.0.0.1:2389"));
         assert_eq!(listen_urls("http://10.0.0.1:2379", "http://db1:2379", new), ok(new));
         assert_eq!(to("http://[fd00::1]:2379", CLIENT), ok("http://[fd00::1]:2379"));
-    }
-
-    #[test]
-    fn a_new_member_listens_like_another_at_its_own_address() {
-        let own = |present: &str| own_listen_urls(present, "10.0.0.4");
-        assert_eq!(own("http://10.0.0.1:2381, http://127.0.0.1:2381"), "http://10.0.0.4:2381,http://127.0.0.1:2381");
-        assert_eq!(own("http://0.0.0.0:2381,http://[::]:2382"), "http://0.0.0.0:2381,http://[::]:2382");
-        assert_eq!(own("http://10.0.0.1:2381,http://192.168.0.1:2381,nowhere"), "http://10.0.0.4:2381");
-        assert_eq!(own_listen_urls("http://10.0.0.1:2381", "fd00::4"), "http://[fd00::4]:2381");
     }
 
     #[test]
