@@ -14,7 +14,7 @@ use quorate_domain::{
     audit::AuditOutcome,
     host::{Contact, HostFacts, HostKey, HostSummary, KeyPlaced, Trust, USUAL_DATA_DIR, USUAL_PORTS},
 };
-use quorate_remote::{Command, RemoteError, disk, facts, packages};
+use quorate_remote::{Command, Host, RemoteError, disk, facts, packages};
 use secrecy::SecretString;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -158,6 +158,11 @@ impl Hosts {
         }
     }
 
+    /// The facts of a host, without disk latency and packages.
+    pub(super) async fn gather(&self, host: &Host) -> Result<HostFacts, RemoteError> {
+        facts::gather(host, USUAL_DATA_DIR, &USUAL_PORTS, self.clock.now()).await
+    }
+
     async fn look_at(&self, id: &HostId) -> Result<HostFacts, LookError> {
         let target = self.target(id).await.map_err(LookError::because)?;
         let pool = self.pool().map_err(|e| LookError::because(e.to_string()))?;
@@ -173,7 +178,7 @@ impl Hosts {
             }
             asked => drop(asked?),
         }
-        let mut facts = facts::gather(&host, USUAL_DATA_DIR, &USUAL_PORTS, self.clock.now()).await?;
+        let mut facts = self.gather(&host).await?;
         // A disk that takes no write (full, read-only) is no reason to lose everything else that the host said.
         facts.disk = match disk::measure(&host, USUAL_DATA_DIR).await {
             Ok(disk) => disk,
