@@ -1,6 +1,6 @@
 //! etcd's users, roles and authentication switch. Every change can be repeated.
 
-use crate::{client::MemberClient, error::EtcdError, wire};
+use crate::{access::Access, client::MemberClient, error::EtcdError, wire};
 use etcd_client::{Permission, PermissionType, RoleRevokePermissionOptions};
 use quorate_domain::etcd_auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, EtcdUser, ROOT};
 use secrecy::{ExposeSecret, SecretString};
@@ -9,10 +9,17 @@ use std::time::Duration;
 /// For all requests of one method. Each of them goes through the raft log, reads too.
 const DEADLINE: Duration = Duration::from_secs(10);
 
+impl Access {
+    /// The etcd user and its password.
+    pub fn login(&self) -> Option<(&str, &SecretString)> {
+        self.login.as_ref().map(|login| (login.user.as_str(), &login.password))
+    }
+}
+
 impl MemberClient {
     /// The user of this client's login; none if it has no password.
     pub fn login_user(&self) -> Option<&str> {
-        self.endpoint().access.login.as_ref().map(|login| login.user.as_str())
+        self.endpoint().access.login().map(|(user, _)| user)
     }
 
     /// Whether authentication is enabled.

@@ -14,6 +14,13 @@ pub enum AuthCall {
         /// The etcd user.
         user: String,
     },
+    /// Copies the login of one cluster's credentials to those of a cluster that is restored from its snapshot.
+    CopyLogin {
+        /// The source cluster's credentials.
+        from: SecretId,
+        /// The new cluster's credentials, which are created if they do not exist.
+        to: SecretId,
+    },
     /// Adds the user and the role `root` if they are missing. A new user gets a random password that is not kept.
     EnsureRoot,
     /// Creates the user of the console's stored login, with the role `root`.
@@ -31,6 +38,7 @@ impl AuthCall {
             Self::StoreLogin { user, .. } => {
                 format!("store an encrypted login for the etcd user {user}; generate a password if none is stored")
             }
+            Self::CopyLogin { .. } => "store the source cluster's etcd login for the new cluster".into(),
             Self::EnsureRoot => "role add root, user add root, user grant-role root root  # unless they exist".into(),
             Self::RegisterLogin => "user add, user grant-role root  # for the console's stored login".into(),
             Self::Enable => "auth enable".into(),

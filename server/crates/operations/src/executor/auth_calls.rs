@@ -5,7 +5,10 @@ use crate::{
     effect::{AuthCall, ClusterTarget, Place},
     error::OperationError,
 };
-use quorate_domain::etcd_auth::{EtcdUser, ROOT};
+use quorate_domain::{
+    SecretId,
+    etcd_auth::{EtcdUser, ROOT},
+};
 use quorate_etcd::{EtcdError, MemberClient};
 use secrecy::SecretString;
 use std::time::{Duration, Instant};
@@ -55,11 +58,16 @@ impl StepExecutor {
     }
 
     async fn attempt_auth_call(&self, cluster: &ClusterTarget, call: &AuthCall) -> Result<&'static str, Failure> {
-        if let AuthCall::StoreLogin { access, user } = call {
-            let id =
-                self.task.cluster.as_ref().ok_or_else(|| Failure::Final("the operation has no cluster ID".into()))?;
-            let stored = self.planner.inventory.store_login(id, access, user, self.random_password()).await;
-            return stored.map(|()| "stored the console's login").map_err(Failure::Final);
+        match call {
+            AuthCall::StoreLogin { access, user } => {
+                return self.store_login(access, user, self.random_password()).await;
+            }
+            AuthCall::CopyLogin { from, to } => {
+                let source = self.planner.inventory.access(from).await.map_err(Failure::Final)?;
+                let Some((user, password)) = source.login() else { return Ok("the source cluster has no login") };
+                return self.store_login(to, user, password.clone()).await;
+            }
+            AuthCall::EnsureRoot | AuthCall::RegisterLogin | AuthCall::Enable | AuthCall::Disable => {}
         }
         let seen = self.planner.observe(cluster).await.map_err(Failure::Temporary)?;
         let client = self.planner.leader_client(cluster, &seen).await.map_err(Failure::Temporary)?;
@@ -68,7 +76,6 @@ impl StepExecutor {
                 client.set_auth_enabled(false).await?;
                 "disabled authentication"
             }
-            (AuthCall::Disable | AuthCall::StoreLogin { .. }, false) => "skipped, because authentication is disabled",
             (_, true) => "skipped, because authentication is enabled",
             (AuthCall::EnsureRoot, false) => {
                 client.add_role(ROOT).await?;
@@ -81,7 +88,19 @@ impl StepExecutor {
                 "added the console's user with the role root"
             }
             (AuthCall::Enable, false) => enable(&client).await?,
+            (_, false) => "skipped, because authentication is disabled",
         })
+    }
+
+    async fn store_login(
+        &self,
+        access: &SecretId,
+        user: &str,
+        password: SecretString,
+    ) -> Result<&'static str, Failure> {
+        let id = self.task.cluster.as_ref().ok_or_else(|| Failure::Final("the operation has no cluster ID".into()))?;
+        self.planner.inventory.store_login(id, access, user, password).await.map_err(Failure::Final)?;
+        Ok("stored the console's login")
     }
 
     fn random_password(&self) -> SecretString {

@@ -14,6 +14,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &AuthCall) -> String {
         AuthCall::StoreLogin { .. } | AuthCall::RegisterLogin => {
             "echo 'In Quorate, enter the password of root in the connection settings of the cluster' >&2".into()
         }
+        AuthCall::CopyLogin { .. } => ": # the console copies its etcd login".into(),
         AuthCall::EnsureRoot => format!(
             "{} >/dev/null || {{ echo 'Run `etcdctl user add root` first' >&2; exit 1; }}\n{} >/dev/null || {}\n{}",
             etcdctl(&["user", "get", "root"]),
