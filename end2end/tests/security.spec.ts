@@ -6,7 +6,7 @@ import { expectOutcome, logIn, open, reauthenticate, shotsWideAndNarrow } from "
 
 test("a client works with the Connect panel's certificate and configuration once authentication is enabled", async ({ page, console: server, wipedHosts, expectedTrouble }, info) => {
   // The password is asked for again, and an invalid CA is refused.
-  expectedTrouble.push(...refusal(403, "/rpc/put_etcd_role"), ...refusal(422, "/rpc/import_ca"));
+  expectedTrouble.push(...refusal(403, "/rpc/put_etcd_role"), ...refusal(422, "/rpc/import_cluster_ca"));
   const hosts = await server.api.addLabHosts([wipedHosts[0].number]);
   await server.api.install("secure", hosts, { scheme: "https" });
   const { id } = await server.api.healthy("secure", 1);

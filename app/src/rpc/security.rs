@@ -25,15 +25,15 @@ pub(crate) async fn certificates(id: ClusterId) -> Result<Vec<CertificateStatus>
 }
 
 /// The stored CAs and member certificates.
-#[server(prefix = "/rpc", endpoint = "cluster_pki", protocol = Wire)]
-pub(crate) async fn cluster_pki(id: ClusterId) -> Result<ClusterPki, AppError> {
+#[server(prefix = "/rpc", endpoint = "stored_pki", protocol = Wire)]
+pub(crate) async fn stored_pki(id: ClusterId) -> Result<ClusterPki, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.pki.cluster_pki(&permit).await?)
 }
 
 /// Imports a CA.
-#[server(prefix = "/rpc", endpoint = "import_ca", protocol = Wire)]
-pub(crate) async fn import_ca(
+#[server(prefix = "/rpc", endpoint = "import_cluster_ca", protocol = Wire)]
+pub(crate) async fn import_cluster_ca(
     id: ClusterId,
     certificate: String,
     key: SecretInput,
@@ -82,8 +82,8 @@ pub(crate) async fn issue_client_certificate(
 }
 
 /// etcd's users and roles, read now.
-#[server(prefix = "/rpc", endpoint = "etcd_auth", protocol = Wire)]
-pub(crate) async fn etcd_auth(id: ClusterId) -> Result<EtcdAuth, AppError> {
+#[server(prefix = "/rpc", endpoint = "etcd_users", protocol = Wire)]
+pub(crate) async fn etcd_users(id: ClusterId) -> Result<EtcdAuth, AppError> {
     let (console, permit) = permitted_in::<act::ManageKeys>(Scope::Cluster(id)).await?;
     Ok(console.keys.etcd_auth(&permit).await?)
 }

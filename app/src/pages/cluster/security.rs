@@ -29,7 +29,7 @@ pub(crate) fn Security() -> AnyView {
 fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let admin = Session::get().may_in(Some(&id), Action::RunDangerous);
-    let pki = Fetched::new(&id, rpc::security::cluster_pki);
+    let pki = Fetched::new(&id, rpc::security::stored_pki);
     let served = Fetched::new(&id, rpc::security::certificates);
     view! {
         {certificates::panel(view.clone(), served, admin)}

@@ -150,6 +150,21 @@ async fn verify_and_disable(cluster: &Cluster, operation: &str) {
     assert!(cluster.can_write("", "/anonymous").await);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_a_snapshot_with_authentication_is_restored_to_a_new_cluster() {
+    let cluster = Cluster::on(2, 1).await;
+    cluster.run(KIND, cluster.authentication(true)).await;
+    cluster.console_writes("/kept").await;
+    let mut install = cluster.site.install_params("copy");
+    install["members"].as_array_mut().expect("members").remove(0);
+    let restored =
+        cluster.run("restore_new", json!({"snapshot": cluster.gone_through().await, "install": install})).await;
+    let copy = Cluster { id: text(&restored["summary"]["cluster"]), site: cluster.site };
+    copy.healthy(1).await;
+    assert_eq!(copy.etcd_auth().await["enabled"], true);
+    copy.console_writes("/new").await;
+}
+
 /// The index of the leader's host, from the members' metrics, which need neither the console nor a login.
 async fn leader(cluster: &Cluster) -> usize {
     for (index, host) in cluster.site.lab.hosts().iter().enumerate() {

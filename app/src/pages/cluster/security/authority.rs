@@ -166,7 +166,8 @@ fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, changed: Callback
         task.run(move || async move {
             let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
             let stored =
-                rpc::security::import_ca(id, certificate.get_untracked(), key, rotation.get_untracked()).await?;
+                rpc::security::import_cluster_ca(id, certificate.get_untracked(), key, rotation.get_untracked())
+                    .await?;
             let _ = (pki.value.try_set(Some(stored)), open.try_set(false), changed.try_run(()));
             toasts.say("CA imported");
             Ok(())

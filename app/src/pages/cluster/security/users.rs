@@ -29,7 +29,7 @@ pub(super) const EDIT: RowAction = RowAction { id: "edit", label: "Edit…" };
 pub(super) const DELETE: RowAction = RowAction { id: "delete", label: "Delete…" };
 
 pub(super) fn panels(id: &ClusterId) -> AnyView {
-    let auth = Fetched::new(id, rpc::security::etcd_auth);
+    let auth = Fetched::new(id, rpc::security::etcd_users);
     let enabled = memo(move || auth.value.with(|auth| auth.as_ref().map(|auth| auth.enabled)));
     let loaded = memo(move || enabled.get().is_some());
     let switch = move |enabled: bool| {
