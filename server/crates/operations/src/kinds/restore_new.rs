@@ -3,8 +3,9 @@
 
 use super::{install_cluster, restore_in_place::content_guard};
 use crate::{
+    certificates,
     context::Planner,
-    effect::{ClusterTarget, Condition, Effect, SnapshotWork},
+    effect::{AuthCall, ClusterTarget, Condition, Effect, Place, SnapshotWork},
     error::PlanError,
     plan::{Lane, Plan, Step},
     provision::{Provision, Resolved, Site, Survey, Surveyed, login, same_machine},
@@ -13,6 +14,7 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
+    SecretId,
     cluster::ClusterRecord,
     etcd_conf::InitialState,
     host::HostSummary,
@@ -30,12 +32,25 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
     params.install = seen.params.clone();
     let others = planner.inventory.all_clusters().await?;
-    let mut plan = compose(&params, &seen.hosts, &seen.survey, &seen.release, &snapshot, &others)?;
+    let login = source_login(planner, &snapshot, &others).await;
+    let mut plan = compose(&params, &seen.hosts, &seen.survey, &seen.release, &snapshot, &others, login)?;
     let hosts = seen.hosts.iter().zip(&seen.survey.hosts);
     let staging = join_all(hosts.map(|(host, seen)| staging_check(host, seen, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
     plan.checks.extend(install_cluster::backup_check(planner, &params.install).await);
     Ok(plan)
+}
+
+/// The credentials of the snapshot's cluster, if they have a login. A snapshot contains etcd's users, so the console
+/// needs the same login for the new cluster.
+async fn source_login<'c>(
+    planner: &Planner,
+    snapshot: &Snapshot,
+    clusters: &'c [ClusterRecord],
+) -> Option<&'c SecretId> {
+    let source = clusters.iter().find(|cluster| Some(&cluster.id) == snapshot.cluster.as_ref())?;
+    let id = source.access.as_ref()?;
+    planner.inventory.access(id).await.ok()?.login().is_some().then_some(id)
 }
 
 /// Of a host that is not reached another check says so.
@@ -64,9 +79,13 @@ fn compose(
     release: &Resolved,
     snapshot: &Snapshot,
     others: &[ClusterRecord],
+    source_login: Option<&SecretId>,
 ) -> Result<Plan, PlanError> {
     let install = &params.install;
-    let target = install_cluster::target(install);
+    let mut target = install_cluster::target(install);
+    if source_login.is_some() {
+        target.access = Some(certificates::credentials_id(&install.name, &install.token));
+    }
     let mut checks = restoring::snapshot_checks(snapshot);
     checks.push(restoring::version_check("", snapshot, install.version, params.bump));
     checks.extend(Inherited::of(snapshot, install.quota.0).checks());
@@ -93,7 +112,7 @@ fn compose(
         cluster: None,
         cluster_name: install.name.clone(),
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
-        steps: steps(params, &Provision::new(install, hosts, survey, release), &target, snapshot),
+        steps: steps(params, &Provision::new(install, hosts, survey, release), &target, snapshot, source_login),
         checks,
         warnings,
         notes: install_cluster::notes(install).chain(restoring::bump_note(params.bump)).collect(),
@@ -134,7 +153,13 @@ fn restorer(source: &BinarySource, etcdutl: &str) -> Part {
     Part { actions, undo: Vec::new() }
 }
 
-fn steps(params: &RestoreNewParams, hosts: &Provision<'_>, target: &ClusterTarget, snapshot: &Snapshot) -> Vec<Step> {
+fn steps(
+    params: &RestoreNewParams,
+    hosts: &Provision<'_>,
+    target: &ClusterTarget,
+    snapshot: &Snapshot,
+    login: Option<&SecretId>,
+) -> Vec<Step> {
     let install = &params.install;
     let (named, sealed) = restoring::named(snapshot);
     let work = |work: fn(_) -> SnapshotWork| vec![Effect::Snapshot(work(named.clone())).into()];
@@ -170,7 +195,12 @@ fn steps(params: &RestoreNewParams, hosts: &Provision<'_>, target: &ClusterTarge
             Lane { unless: Some(begin.prepared()), ..site.lane(part) }
         })
     }));
-    steps.extend(install_cluster::certificate_authority(target));
+    steps.extend(install_cluster::certificate_authority(install, target));
+    if let Some((from, to)) = login.cloned().zip(target.access.clone()) {
+        let copy = Effect::Auth { cluster: target.clone(), call: AuthCall::CopyLogin { from, to } };
+        let lane = Lane::at(Place::Console, Part { actions: vec![copy.into()], undo: Vec::new() });
+        steps.push(Step::of("copy_login", "Copy the etcd login of the source cluster", vec![lane]));
+    }
     steps.push(install_cluster::write_files(install, hosts, target, InitialState::Existing));
     steps.push(hosts.step("place", "Move the restored data into place", |site| {
         of(site, &|begin| hosts.placing(site, begin.place()))
@@ -217,7 +247,7 @@ pub(crate) mod tests {
         let release = Resolved::of_archive(&install, Arch::Amd64, "ab12");
         let snapshot = restoring::tests::sample();
         let params = RestoreNewParams { snapshot: snapshot.id.clone(), bump: Bump::Not, install };
-        compose(&params, &hosts, &survey, &release, &snapshot, others).expect("a plan")
+        compose(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")
     }
 
     /// Three fresh hosts.

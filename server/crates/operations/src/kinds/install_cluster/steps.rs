@@ -20,7 +20,7 @@ const AGREE_SECONDS: u32 = 60;
 /// All steps.
 pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let mut steps = hosts.until_configuration();
-    steps.extend(certificate_authority(target));
+    steps.extend(certificate_authority(params, target));
     steps.push(write_files(params, hosts, target, InitialState::New));
     steps.extend(start(hosts, target));
     steps.push(agreement(target));
@@ -48,8 +48,8 @@ pub(in crate::kinds) fn registration(params: &InstallParams, target: &ClusterTar
 }
 
 /// Creates the CA and the console's credentials, if the cluster uses TLS.
-pub(in crate::kinds) fn certificate_authority(target: &ClusterTarget) -> Option<Step> {
-    let (access, slot) = (target.access.clone()?, CaSlot::Current);
+pub(in crate::kinds) fn certificate_authority(params: &InstallParams, target: &ClusterTarget) -> Option<Step> {
+    let (access, slot) = (target.access.clone().filter(|_| params.scheme == Scheme::Https)?, CaSlot::Current);
     let credentials =
         PkiWork::ConsoleCredentials { access, issuer: Some(slot), trust: vec![slot], also: String::new() };
     let part = Part {
