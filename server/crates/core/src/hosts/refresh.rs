@@ -5,13 +5,7 @@ use crate::{
     error::{CoreError, chain},
     hosts::Hosts,
 };
-use quorate_domain::{
-    HostId, Timestamp,
-    host::{HostFacts, USUAL_DATA_DIR, USUAL_PORTS},
-    live::LiveMessage,
-    operation::OperationSummary,
-};
-use quorate_remote::facts;
+use quorate_domain::{HostId, Timestamp, host::HostFacts, live::LiveMessage, operation::OperationSummary};
 
 impl Hosts {
     /// Probes the hosts in the background. Unlike a check, this writes nothing to them, because the next operation may
@@ -35,7 +29,7 @@ impl Hosts {
         let _one_at_a_time = lock.lock().await;
         let Some(old) = self.host_summary(id).await?.facts.filter(|old| old.taken_at <= ended) else { return Ok(()) };
         let host = self.connected(id).await.map_err(CoreError::conflict)?;
-        let fresh = facts::gather(&host, USUAL_DATA_DIR, &USUAL_PORTS, self.clock.now()).await;
+        let fresh = self.gather(&host).await;
         let fresh = fresh.map_err(|error| CoreError::caused("the host probe failed", error))?;
         let mut tx = self.store.begin().await?;
         let before = history::row(&mut tx, id).await?;
