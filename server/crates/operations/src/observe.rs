@@ -97,7 +97,8 @@ impl Planner {
         };
         let host = member.host.clone();
         let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(|e| e.to_string()) });
-        let via = route::via(reach, &dialed, host).await?;
+        // Boxed, because the SSH login would otherwise be part of the future of every caller.
+        let via = Box::pin(route::via(reach, &dialed, host)).await?;
         let access = match &cluster.access {
             Some(id) => self.inventory.access(id).await?,
             None => Access::default(),
