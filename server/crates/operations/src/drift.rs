@@ -58,7 +58,7 @@ impl Planner {
     /// # Errors
     /// No such cluster, or the store failed. A host that is not reached says so in its place.
     pub async fn configurations(&self, cluster: &ClusterId) -> Result<Vec<MemberReport>, PlanError> {
-        let inspection = Inspection::look(self, cluster).await?;
+        let inspection = Box::pin(Inspection::look(self, cluster)).await?;
         if let Err(why) = &inspection.scene.seen {
             return Err(PlanError::field("cluster", why));
         }

@@ -137,7 +137,8 @@ impl MemberConfig {
 }
 
 async fn run(host: &Host, arguments: &[&str]) -> Result<Vec<String>, ReadError> {
-    let output = host.run(Command::script(SCRIPT, arguments).root().deadline(DEADLINE)).await?;
+    // Boxed, because the callers' nested futures would exceed the compiler's depth limit.
+    let output = Box::pin(host.run(Command::script(SCRIPT, arguments).root().deadline(DEADLINE))).await?;
     let failed = |why: &str| Err(ReadError::Files(format!("cannot read etcd's configuration: {why}")));
     match (output.truncated, output.success()) {
         (true, _) => failed("the files are larger than 1 MiB"),
