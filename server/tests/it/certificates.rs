@@ -93,7 +93,7 @@ async fn an_imported_ca_issues_client_certificates_that_etcd_accepts() {
     };
     let (anonymous, root) = (connect(client).await, connect(json!({"name": "ops", "user": "root"})).await);
     let read = async |client: &quorate_etcd::MemberClient| {
-        client.call(CALL, async |etcd| etcd.kv_client().get("key", None).await).await.is_ok()
+        client.call(CALL, async |etcd| Ok(etcd.kv_client().get("key", None).await?)).await.is_ok()
     };
     assert!(read(&anonymous).await);
     cluster.etcd.enable_users().await;
