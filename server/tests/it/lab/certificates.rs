@@ -1,8 +1,10 @@
 //! Issued certificates on real hosts.
 
-use super::cluster::Cluster;
+use super::{PATIENCE, cluster::Cluster};
 use quorate_testkit::app::text;
-use serde_json::json;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+use std::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_certificate_opens_the_client_port_but_not_the_peer_port() {
@@ -27,4 +29,58 @@ async fn a_client_certificate_opens_the_client_port_but_not_the_peer_port() {
         let names = entry["certificate"]["names"].as_array().unwrap_or_else(|| panic!("{list}"));
         assert!(entry["usage"] == usage && names.contains(&json!(address)), "{list}");
     }
+}
+
+/// An RSA root whose name repeats an attribute, an intermediate CA below it, and two member certificates below that.
+const COMPANY_PKI: &str = r#"
+new() { name=$1; shift; openssl req -x509 -days 90 -newkey rsa:2048 -nodes -subj "/DC=com/DC=example/CN=$name" -keyout $name.key -out $name.pem "$@"; }
+member() { new $1 -CA middle.pem -CAkey middle.key -addext basicConstraints=CA:FALSE -addext subjectAltName=$2; }
+new root; new middle -CA root.pem -CAkey root.key; member right "IP:$1"; member wrong DNS:elsewhere
+cat root.pem >>middle.pem"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_an_intermediate_ca_and_an_uploaded_certificate_secure_a_plain_cluster() {
+    let cluster = Cluster::adopted("yaml", 1, 1).await;
+    let (app, path) = (&cluster.site.app, format!("/clusters/{}", cluster.id));
+    let (host, dir) = (&cluster.site.lab.hosts()[0], tempfile::tempdir().unwrap());
+    let script = format!("set -- {}{COMPANY_PKI}", host.address);
+    let output = Command::new("sh").args(["-ec", &script]).current_dir(&dir).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let read = |name: String| std::fs::read_to_string(dir.path().join(name)).unwrap();
+    let pair = |name: &str| json!({"certificate": read(format!("{name}.pem")), "key": read(format!("{name}.key"))});
+    let put = async |below: &str, body: Value, expected: StatusCode| {
+        let (status, answer) = app.request(Method::PUT, &format!("{path}{below}"), Some(body)).await;
+        assert_eq!(status, expected, "{below}: {answer}");
+    };
+
+    put("/ca", pair("middle"), StatusCode::OK).await;
+    let itself = json!({"cluster": cluster.id});
+    let operation = app.start_operation("enable_tls", itself.clone()).await;
+    let waiting = app.rest(&operation, PATIENCE).await;
+    assert_eq!(waiting["summary"]["state"], "waiting", "{waiting}");
+    put("/ca", pair("root"), StatusCode::CONFLICT).await;
+    let issued = app.post(&format!("{path}/client-certificates"), json!({"name": "app"})).await;
+    app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
+    app.done(&operation, PATIENCE).await;
+    let root = read("root.pem".into());
+    for (file, pem) in [("ca", root), ("cert", text(&issued["certificate"])), ("key", text(&issued["key"]))] {
+        cluster.on_first(&format!("echo '{pem}' >/root/{file}")).await;
+    }
+    let tls = "--cacert /root/ca --cert /root/cert --key /root/key";
+    cluster.on_first(&format!("etcdctl {tls} --endpoints https://{}:2379 put a b", host.address)).await;
+
+    let upload = format!("/member-certificates/{}", text(&cluster.view().await["members"][0]["name"]));
+    put(&upload, pair("wrong"), StatusCode::OK).await;
+    let checks = cluster.plan("renew_certificates", itself.clone()).await["checks"].clone();
+    let refuses = |check: &Value| check["verdict"] == "fail" && text(&check["answer"]).contains("lacks the subject");
+    assert!(checks.as_array().unwrap().iter().any(refuses), "{checks}");
+    put(&upload, pair("right"), StatusCode::OK).await;
+    cluster.run("renew_certificates", itself).await;
+    assert_eq!(cluster.on_first("stat -c '%U %a' /etc/etcd/tls/member.key").await, "etcd 600\n");
+
+    put("/connection", json!({"reach": "ssh"}), StatusCode::NO_CONTENT).await;
+    let list = app.get(&format!("{path}/certificates")).await;
+    let names: Vec<&Value> =
+        list.as_array().unwrap().iter().map(|entry| &entry["certificate"]["common_name"]).collect();
+    assert_eq!(json!(names), json!(["right", "right", "", "middle", "root"]), "{list}");
 }
