@@ -2,7 +2,7 @@
 
 use super::{Node, Survey};
 use crate::{
-    certificates::{KeyPairFiles, Side, TlsFiles, TrustFile},
+    certificates::{KeyPairFiles, Side, TlsFiles, TrustFile, credentials_id},
     config::MemberConfig,
     effect::MemberTarget,
     membership::{PlanningContext, sample},
@@ -53,6 +53,7 @@ pub fn secured() -> Survey {
             TrustFile { sides: sides.clone(), path: "/pki/ca.crt".into(), ownership: ownership.clone(), pem, cas };
         node.files = TlsFiles { pairs: vec![pair], trust: vec![trust] };
     }
+    survey.scene.record.access = Some(credentials_id("demo", "install"));
     let (console, console_trust) = (Some(issue("console")), info.pem.clone());
     survey.pki = ClusterPki { current: Some(info), console, console_trust, ..ClusterPki::default() };
     survey
