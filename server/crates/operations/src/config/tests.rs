@@ -175,7 +175,7 @@ fn private_variables_appear_in_no_action_and_survive_a_write() {
             other => panic!("only the environment file changes: {other:?}"),
         }
     }
-    assert_eq!(std::fs::read_to_string(&path).expect("read"), text.replace("NAME=a", "NAME=b") + "ETCD_A=2\n");
+    assert_eq!(std::fs::read_to_string(&path).expect("read"), text.replace("NAME=a", "NAME=b") + "ETCD_A=2\r\n");
 }
 
 #[test]

@@ -40,7 +40,7 @@ Environment=
 EnvironmentFile=
 Environment="ETCD_NAME=%p-%H" \
 # a comment within the line
-  ETCD_LOG_LEVEL=error 'ETCD_CORS=http://a%%20b'
+  ETCD_LOG_LEVEL=error 'ETCD_CORS=http://a/%%20b'
 EnvironmentFile=-/etc/%p/absent
 EnvironmentFile=/etc/%p/*.env
 END
@@ -100,7 +100,7 @@ async fn sh(host: &Host, script: &str) -> String {
 
 /// Restarts etcd and returns the settings that the process received.
 async fn running(host: &Host) -> BTreeMap<String, String> {
-    sh(host, "systemctl restart kv@main || { journalctl -u kv@main -n 20 -o cat >&2; exit 1; }").await;
+    sh(host, "systemctl reset-failed kv@main; systemctl restart kv@main || { journalctl -u kv@main -n 20 -o cat >&2; exit 1; }").await;
     let read = async |file: &str| sh(host, &format!("cat /proc/$(systemctl show -P MainPID kv@main)/{file}")).await;
     let mut settings = BTreeMap::new();
     for (name, value) in read("environ").await.split('\0').filter_map(|v| v.strip_prefix("ETCD_")?.split_once('=')) {
