@@ -40,7 +40,7 @@ Environment=
 EnvironmentFile=
 Environment="ETCD_NAME=%p-%H" \
 # a comment within the line
-  ETCD_LOG_LEVEL=error 'ETCD_CORS=http://a/%%20b'
+  ETCD_LOG_LEVEL=error 'ETCD_HOST_WHITELIST=a%%b c'
 EnvironmentFile=-/etc/%p/absent
 EnvironmentFile=/etc/%p/*.env
 END
