@@ -1,7 +1,7 @@
 //! Installing with mutual TLS, and the daily backup of a new cluster.
 
 use super::{PATIENCE, Site, cluster::Cluster, crash::sigkill_in_every_step, soak::ABORT};
-use quorate_testkit::{app::text, lab::logins, until::until};
+use quorate_testkit::app::text;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -42,11 +42,7 @@ async fn soak_a_tls_cluster_grows_is_backed_up_and_restores_to_a_new_tls_cluster
     cluster.run("add_member", cluster.add(1)).await;
     etcdctl(site, 1, "put kept yes").await;
     assert_eq!(app.get(&format!("/clusters/{}/schedules", cluster.id)).await[0]["given"]["cron"], "0 2 * * *");
-    let snapshot = text(&app.post(&format!("/clusters/{}/snapshots", cluster.id), json!({})).await["id"]);
-    until(PATIENCE, "the snapshot is verified", async || {
-        app.get(&format!("/snapshots/{snapshot}")).await["content"].is_object()
-    })
-    .await;
+    let snapshot = cluster.gone_through().await;
 
     let mut install = tls_params(site, "copy");
     install["members"].as_array_mut().expect("members").drain(..2);
@@ -68,7 +64,7 @@ async fn soak_sigkill_in_every_step_of_a_tls_install() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_tls_install_that_loses_a_host_is_rolled_back_or_retried() {
-    let mut site = Site::as_login(3, logins::SUDO, &[]).await;
+    let mut site = Site::new(3).await;
     let victim = site.lab.hosts()[1].clone();
     for (step, choice, outcome) in [("write_files", "undo", "unwound"), ("start", "retry", "done")] {
         let params = tls_params(&site, "demo");
