@@ -125,7 +125,12 @@ impl Endpoints for Clusters {
         let recorded = cluster.members.iter().find(|recorded| recorded.name == member.name);
         let peer_urls = recorded.map(|recorded| std::slice::from_ref(&recorded.peer_url)).unwrap_or_default();
         let url = client_url(&member.client_urls, peer_urls, recorded.map(|recorded| recorded.client_url.as_str()));
-        let url = url.ok_or("the member has not started yet and has no client URL")?;
+        let mut url = url.ok_or("the member has not started yet and has no client URL")?;
+        // The last member list can predate the end of plain HTTP, and a new one is readable only over TLS.
+        let secure = url.replacen("http://", "https://", 1);
+        if recorded.is_some_and(|recorded| recorded.client_url == secure) {
+            url = secure;
+        }
         let host = member.host.as_ref().map(|host| self.hosts.connected(host));
         let via = quorate_operations::route::via(cluster.reach, &url, host).await?;
         let access = match &cluster.access {
