@@ -306,6 +306,7 @@ fn the_table_is_complete() {
             "sc-none" => "{schedule}",
             "se-none" => "{session}",
             "7d" => "{lease}",
+            "x" => "{name}",
             "m1" => "{member}",
             part if part.ends_with("-none") => "{id}",
             part => part,
