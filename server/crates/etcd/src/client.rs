@@ -199,8 +199,9 @@ impl MemberClient {
                 }
                 Err(error) if error.wants_login(line.token.is_some()) => {
                     match Box::pin(self.log_in(&line.channel)).await? {
-                        None => Err(error),
-                        Some(token) => Box::pin(ask(Line { token: Some(token), ..line })).await,
+                        None if line.token.is_none() => Err(error),
+                        // Early 3.5 releases reject a token from before authentication was disabled.
+                        token => Box::pin(ask(Line { token, ..line })).await,
                     }
                 }
                 answer => answer,
@@ -213,7 +214,7 @@ impl MemberClient {
         answer
     }
 
-    /// A token from etcd; none when this client has no login.
+    /// A token from etcd; none when this client has no login, or authentication is disabled.
     async fn log_in(&self, channel: &Channel) -> Result<Option<HeaderValue>, EtcdError> {
         let endpoint = &self.shared.endpoint;
         // Whoever gave certificates wants the password to travel by TLS only.
@@ -221,7 +222,13 @@ impl MemberClient {
         let Some(login) = endpoint.access.login.as_ref().filter(|_| !in_clear) else { return Ok(None) };
         let etcd = client(Line { channel: channel.clone(), token: None }).await?;
         let (user, password) = (login.user.clone(), login.password.expose_secret().to_owned());
-        let reply = etcd.auth_client().authenticate(user, password).await?;
+        let reply = match etcd.auth_client().authenticate(user, password).await.map_err(EtcdError::from) {
+            Err(EtcdError::Refused { message, .. }) if message.contains("authentication is not enabled") => {
+                self.state().token = None;
+                return Ok(None);
+            }
+            reply => reply?,
+        };
         let mut token = HeaderValue::from_str(reply.token())
             .map_err(|_| EtcdError::Malformed("the auth token is not a valid header value".into()))?;
         token.set_sensitive(true);
