@@ -24,7 +24,8 @@ async fn assert_mutual_tls(site: &Site) {
         assert_eq!(etcdctl(site, index, "member list").await.lines().count(), site.lab.hosts().len());
         etcdctl(site, index, "endpoint health --cluster").await;
         for port in [2379, 2380] {
-            let curl = format!("curl -fsS --cacert /etc/etcd/tls/ca.crt https://{}:{port}/version", host.address);
+            let curl =
+                format!("curl -fsS --http1.1 --cacert /etc/etcd/tls/ca.crt https://{}:{port}/version", host.address);
             assert!(!site.lab.try_exec(host, &curl).await.status.success(), "{curl}");
             site.lab.exec(host, &format!("{curl} {}", CERTIFICATE.replace('=', " "))).await;
         }

@@ -10,6 +10,10 @@ pub use quorate_domain::install::BIN_DIR;
 /// The binaries of a release, `etcd` last.
 pub const NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];
 
+/// Renames each `DIR/.NAME.quorate-new` to `DIR/NAME`. One command, because each costs a round trip.
+const PLACE: &str = r#"set -e; chown root:root "$@"; chmod 0755 "$@"; sync "$@"
+for new; do name=${new##*/.}; mv --no-target-directory "$new" "${new%/*}/${name%.quorate-new}"; done"#;
+
 /// A release for one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
@@ -139,17 +143,13 @@ fn put(release: &Release, dir: &str) -> Part {
         .into_iter()
         .chain(["--transform".to_owned(), "s|.*/\\(.*\\)|.\\1.quorate-new|".to_owned()])
         .chain(NAMES.map(|name| format!("{stem}/{name}")));
-    let all = |words: &[&str]| Run::new(words.iter().map(|w| (*w).to_owned()).chain(NAMES.map(beside))).within(120);
-    let mut actions: Vec<Action> = vec![
-        Run::new(extract).within(120).into(),
-        all(&["chown", "root:root"]).into(),
-        all(&["chmod", "0755"]).into(),
-        all(&["sync"]).into(),
-    ];
-    let there = |name: &str| format!("{dir}/{name}");
-    actions
-        .extend(NAMES.map(|name| Action::from(Run::new(["mv", "--no-target-directory", &beside(name), &there(name)]))));
-    Part { actions, undo: vec![all(&["rm", "-f"]).into()] }
+    let files = NAMES.map(beside);
+    let place = ["/bin/sh", "-c", PLACE, "sh"].map(str::to_owned).into_iter().chain(files.clone());
+    let remove = ["rm", "-f"].map(str::to_owned).into_iter().chain(files);
+    Part {
+        actions: vec![Run::new(extract).within(120).into(), Run::new(place).within(120).into()],
+        undo: vec![Run::new(remove).within(120).into()],
+    }
 }
 
 #[cfg(test)]
