@@ -108,8 +108,9 @@ pub struct StepExecutor {
 
 /// How often work on a host is tried when its connection breaks.
 pub const TRIES: u32 = 3;
-/// For so long a wait looks ten times a second; what takes longer is looked at twice a second.
-const LOOK_CLOSELY: Duration = Duration::from_secs(5);
+/// The pause between two polls of a wait: a twentieth of the time waited so far, within these limits.
+const SHORTEST_POLL: Duration = Duration::from_millis(25);
+const LONGEST_POLL: Duration = Duration::from_millis(500);
 /// What may take longer than this many seconds is left when somebody cancels; any other wait ends soon by itself.
 const SHORT_WAIT: u32 = 300;
 /// How often at most a wait says what it waits for.
@@ -371,8 +372,7 @@ impl StepExecutor {
                 self.say(place, format!("waiting: {last}"));
                 (said, said_at) = (last, Some(Instant::now()));
             }
-            let patient = begun.elapsed() >= LOOK_CLOSELY;
-            tokio::time::sleep(Duration::from_millis(if patient { 500 } else { 100 })).await;
+            tokio::time::sleep((begun.elapsed() / 20).clamp(SHORTEST_POLL, LONGEST_POLL)).await;
         }
     }
 }
