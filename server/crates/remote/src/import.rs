@@ -254,7 +254,7 @@ mod tests {
     async fn an_agent_is_asked_what_it_offers() {
         let (dir, pool) = pool().await;
         let own = agent_offers(&dir.path().join("run/own")).await.expect("the console's own agent");
-        assert_eq!(own, [pool.own_key().public_half()]);
+        assert_eq!(own, [pool.own_key().public_half(), pool.own_key().ecdsa().expect("ECDSA").public_half()]);
         let (private, _) = made(&dir, "key", &["-t", "ed25519"], "");
         let key = pool.open_key(&private, None, "build").await.expect("key");
         pool.keyring().add(&key);
