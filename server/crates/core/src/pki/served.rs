@@ -12,6 +12,7 @@ use quorate_domain::{
     pki::{CertificateInfo, CertificateStatus, CertificateUse},
 };
 use quorate_etcd::{Access, MemberEndpoint};
+use quorate_operations::route;
 use quorate_pki::{bundle, inspect, inspect_each};
 use std::time::Duration;
 
@@ -72,7 +73,7 @@ impl Pki {
         reach: Reach,
         access: &Access,
     ) -> Result<String, String> {
-        let (address, port) = split_url(url)?;
+        let (address, _) = split_url(url)?;
         let direct = MemberEndpoint::direct(url).with_access(access.clone());
         let Some(host) = &member.host else { return direct.served_certificates(HANDSHAKE).await };
         if reach == Reach::Direct
@@ -82,9 +83,8 @@ impl Pki {
             return Ok(pem);
         }
         let tunnel = async {
-            let host = self.hosts.connected(host).await?;
-            let socket = host.tunnel(&address, port).await.map_err(|error| error.to_string())?;
-            MemberEndpoint::unix(url, socket).with_access(access.clone()).served_certificates(HANDSHAKE).await
+            let via = route::via(Reach::Ssh, url, Some(self.hosts.connected(host))).await?;
+            MemberEndpoint { via, ..direct }.served_certificates(HANDSHAKE).await
         };
         let served = tokio::time::timeout(TUNNEL, tunnel).await.unwrap_or_else(|_| Err("timed out".into()));
         served.map_err(|why| format!("cannot read the certificate through the SSH tunnel: {why}"))
