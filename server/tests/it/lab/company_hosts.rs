@@ -63,11 +63,12 @@ async fn install_snapshot_restore_and_key_rotation_work_on_restricted_hosts() {
 async fn soak_the_command_in_a_failed_port_check_opens_the_firewall() {
     let site = Site::new(2).await;
     let firewalls = [
-        ("firewalld", "systemctl start firewalld && firewall-cmd --zone=work --change-interface=eth0"),
-        ("ufw", "ufw allow 22/tcp && ufw --force enable"),
+        "systemctl start firewalld && firewall-cmd --zone=work --change-interface=eth0",
+        "systemctl stop firewalld && ufw allow 22/tcp && ufw --force enable",
     ];
-    for (host, (package, enable)) in site.lab.hosts().iter().zip(firewalls) {
-        site.lab.install(host, &[package]).await;
+    for (host, enable) in site.lab.hosts().iter().zip(firewalls) {
+        // firewalld needs /etc/protocols, which comes with ufw's dependencies.
+        site.lab.install(host, &["firewalld", "ufw"]).await;
         site.lab.exec(host, enable).await;
     }
     let mut params = site.install_params("demo");
