@@ -96,8 +96,8 @@ async fn soak_a_blocked_tls_cluster_is_adopted_through_ssh_and_a_new_url_gets_a_
     for host in &hosts {
         site.lab.exec(host, &format!("{BLOCK} && echo '{} alias.test' >>/etc/hosts", hosts[1].address)).await;
     }
-    // A command after etcd keeps the shell as the unit's main process.
-    let wrap = r#"sed -i 's|/etcd"$|/etcd; true"|; s/^Type=notify/&\nNotifyAccess=all/' /etc/systemd/system/etcd.service
+    // A pipeline keeps the shell as the unit's main process.
+    let wrap = r#"sed -i 's,/etcd"$,/etcd | cat",; s/^Type=notify/&\nNotifyAccess=all/' /etc/systemd/system/etcd.service
         systemctl daemon-reload && systemctl restart etcd && cat "/proc/$(systemctl show -P MainPID etcd)/comm""#;
     assert_eq!(site.lab.exec(&hosts[2], wrap).await, "bash\n");
     let params = site.adopt_params().await;
