@@ -196,7 +196,8 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
         }
     }
     if let Some(ignored) = config.map(|config| config.ignored()).filter(|ignored| !ignored.is_empty()) {
-        let answer = format!("etcd ignores {} because it uses a configuration file", ignored.join(", "));
+        let names: Vec<&str> = ignored.iter().filter_map(|setting| setting.split('=').next()).collect();
+        let answer = format!("etcd ignores {} because it uses a configuration file", names.join(", "));
         check(
             "dead_settings",
             Verdict::Warn,
