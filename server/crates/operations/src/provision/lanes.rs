@@ -14,6 +14,7 @@ use quorate_domain::{
     etcd_conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
     host::{EtcdFacts, HostFacts, HostSummary, USUAL_DATA_DIR},
     install::{BIN_DIR, BinarySource, Footprint, InstallParams},
+    packages::PackageManager,
 };
 
 /// How long a first start may take: electing a leader takes seconds; slow disks need more.
@@ -142,6 +143,10 @@ impl<'a> Provision<'a> {
                     .into(),
         };
         part.actions.push(right.into());
+        // rpm resets the owner and mode of the directories that its package contains.
+        if found.is_some_and(|(offered, _)| offered.manager == PackageManager::Dnf) {
+            part.actions.extend(self.directories(site).actions);
+        }
         // They make the usual directory whatever the data directory is.
         if site.footprint.data_dir != USUAL_DATA_DIR && !site.seen.ownership.contains_key(USUAL_DATA_DIR) {
             let remove = Run::new(["rmdir", "--ignore-fail-on-non-empty", USUAL_DATA_DIR]);
