@@ -72,14 +72,22 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
         checks.retain(|check| check.verdict != Verdict::Pass);
         checks
     });
-    let line = |check: Check| view! { <li><p>{check.answer}"."</p><p class="muted">{check.advice}"."</p></li> }.boxed();
+    let line = |check: Check| view! { <li>{format!("{}.", check.answer)}</li> }.boxed();
     let panel = move || {
         let restrictions = restrictions.get();
+        let mut remedies = String::new();
+        for check in &restrictions {
+            if !remedies.contains(&check.advice) {
+                remedies.push_str(&check.advice);
+                remedies.push_str(". ");
+            }
+        }
         (!restrictions.is_empty()).then(|| {
             view! {
                 <section class="panel" aria-label="Restrictions">
                     <h2>"Restrictions"</h2>
                     <ul class="restrictions">{restrictions.into_iter().map(line).collect_view()}</ul>
+                    <p class="muted">{remedies}</p>
                 </section>
             }
             .boxed()

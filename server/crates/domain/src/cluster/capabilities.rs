@@ -74,6 +74,7 @@ pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Che
             None => groups.push((capability, vec![kind.label()])),
         }
     }
+    groups.sort_by_key(|(capability, _)| capability.possible);
     let check = |(Capability { possible, reason, remedy, .. }, labels): (&Capability, Vec<&str>)| {
         let labels = labels.join(", ");
         let (verdict, answer) = match (*possible, reason.is_empty()) {
