@@ -76,11 +76,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
     match kind {
         // A restart needs a typed confirmation if no voter can take over.
         K::AddMember | K::EditSettings | K::EnableTls | K::RollingRestart | K::RotateCa | K::UpdateMemberUrls => {
-            if plan.confirm.is_some() {
-                Gap::Seconds(10)
-            } else {
-                Gap::HANDOVER
-            }
+            if plan.confirm.is_some() { Gap::Seconds(10) } else { Gap::HANDOVER }
         }
         // These wait for a user to open the cluster.
         K::RescueCluster | K::RestoreInPlace => Gap::Seconds(600),

@@ -98,7 +98,9 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         },
         Effect::Keys { call, .. } => EffectView::Etcd { call: call.words() },
         Effect::Member { call, .. } => EffectView::Etcd { call: call.words() },
-        Effect::Auth { call: call @ (AuthCall::StoreLogin { .. } | AuthCall::CopyLogin { .. }), .. } => EffectView::Record { what: call.summary() },
+        Effect::Auth { call: call @ (AuthCall::StoreLogin { .. } | AuthCall::CopyLogin { .. }), .. } => {
+            EffectView::Record { what: call.summary() }
+        }
         Effect::Auth { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::SshKey(work) => EffectView::Record { what: work.words(&host) },
