@@ -45,7 +45,9 @@ async fn soak_a_new_host_that_dies_costs_the_cluster_nothing_and_the_add_goes_on
     let spare = cluster.site.lab.hosts()[2].clone();
     // Before its etcd starts: the learner is listed and nobody is there.
     let off = async |cluster: &Cluster| cluster.site.lab.kill(&spare).await;
-    let add = cluster.add(2);
+    let mut add = cluster.add(2);
+    // By default, a host that already has the binaries gets no archive.
+    add["source"] = json!({"from": "download"});
     let operation = cluster.until_step("add_member", add.clone(), &format!("start_{}", spare.name), off).await;
     cluster.stuck(&operation, &spare.name).await;
     cluster.voters(2, 2).await;
