@@ -56,11 +56,8 @@ pub(crate) async fn processes(host: &Host) -> Result<Vec<Process>, String> {
             yaml = Some(ask(host, Command::new(["cat", "--", &path])).await?);
         }
         let process = Process::of(&running.settings(yaml.as_deref()), &running.directory);
-        // A temporary etcd listens on Unix sockets only.
-        if !process.ports.is_empty() {
-            let (layout, config) = layout(host, &running).await?;
-            found.push(Process { layout, config, ..process });
-        }
+        let (layout, config) = layout(host, &running).await?;
+        found.push(Process { layout, config, ..process });
     }
     Ok(found)
 }

@@ -4,10 +4,13 @@ use crate::config::{FileRole, MemberConfig, process_settings};
 use quorate_domain::{cluster::Layout, names::split_url};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Prints NUL-terminated `key=value` records for each etcd process. Other variables than etcd's stay on the host.
+/// Prints NUL-terminated `key=value` records for each etcd process that listens on a TCP port, unlike `etcd --version`.
+/// Other variables than etcd's stay on the host.
 pub(super) const LIST: &str = r#"say() { printf '%s=%s\000' "$1" "$2"; }
 for p in /proc/[0-9]*; do
   { read -r name <"$p/comm"; } 2>/dev/null && [ "$name" = etcd ] || continue
+  listeners=$(cat "$p/net/tcp" "$p/net/tcp6" 2>/dev/null | awk '$4 == "0A" { print "socket:[" $10 "]" }')
+  [ -n "$listeners" ] && ls -l "$p/fd/" | grep -qF "$listeners" || continue
   parent=$(sed -n 's/^PPid:[[:space:]]*//p' "$p/status")
   say pid "${p#/proc/}"
   say parent "$parent"
