@@ -164,7 +164,7 @@ impl App {
     /// All audit rows as text, newest first.
     pub async fn audit(&self) -> Vec<String> {
         let token = self.token(Role::Admin, false).await;
-        let response = Client::new().get(self.url("/api/v1/audit?limit=200")).bearer_auth(token).send().await;
+        let response = Client::new().get(self.url("/api/v1/audit?limit=1000")).bearer_auth(token).send().await;
         let page: Value = response.expect("audit").json().await.expect("json");
         let events = page["events"].as_array().expect("events").clone();
         let text = |event: &Value, key: &str| event[key].as_str().unwrap_or_default().to_owned();
