@@ -18,7 +18,7 @@ use quorate_domain::{
 };
 use quorate_etcd::{Access, EtcdError, Material, MemberClient};
 use quorate_store::CLUSTER_ACCESS;
-use secrecy::ExposeSecret;
+use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -57,14 +57,19 @@ impl Operations {
             Some(secret) => self.store.secret(secret, CLUSTER_ACCESS).await?,
             None => None,
         };
-        let stored = stored.and_then(|text| Material::read(&text).ok()).unwrap_or_default();
-        let (material, replaced) = merge(stored, given);
+        let (material, replaced) = merge(stored, given.clone());
         let access = material.access().map_err(|bad| Problem::field(bad.field, bad.message))?;
         self.verify(&ClusterRecord { reach, access: None, ..record.clone() }, &access).await?;
 
         let (mut tx, now) = (self.store.begin().await?, self.clock.now());
         let mut secret = None;
         if !replaced.is_empty() {
+            // A certificate renewal may have changed the stored parts meanwhile.
+            let stored = match &record.access {
+                Some(secret) => tx.secret(secret, CLUSTER_ACCESS).await?,
+                None => None,
+            };
+            let (material, _) = merge(stored, given);
             // The ID stays the same unless it is shared, so that a paused operation continues with the new credentials.
             let shared = tx.clusters().await?.iter().any(|other| other.id != *id && other.access == record.access);
             let own = record.access.clone().filter(|_| !shared);
@@ -199,7 +204,8 @@ impl Operations {
 }
 
 /// The stored credentials with the parts that `given` has, and the names of those parts.
-fn merge(mut stored: Material, given: Material) -> (Material, Vec<&'static str>) {
+fn merge(stored: Option<SecretString>, given: Material) -> (Material, Vec<&'static str>) {
+    let mut stored = stored.and_then(|text| Material::read(&text).ok()).unwrap_or_default();
     let filled = |texts: &[&str]| texts.iter().any(|text| !text.trim().is_empty());
     let mut replaced = Vec::new();
     if filled(&[&given.ca]) {

@@ -89,7 +89,7 @@ impl<'p> Locator<'p> {
         self.running.extend(found);
     }
 
-    /// The host whose running etcd advertises one of `urls`. If there are several, the addresses must decide.
+    /// The host whose running etcd advertises one of `urls`. Among several, only the chosen host counts.
     fn advertising(&self, urls: &[String]) -> Option<&'p HostSummary> {
         let runs = |host: &&HostSummary| {
             let mut processes = self.running.get(&host.id).into_iter().flatten().flatten();
@@ -97,7 +97,7 @@ impl<'p> Locator<'p> {
         };
         match self.hosts.iter().filter(runs).collect::<Vec<_>>().as_slice() {
             [one] => Some(*one),
-            several => several.iter().copied().find(|host| has_address(host, &addresses_of(urls))),
+            several => several.iter().copied().find(|host| self.chosen.as_ref() == Some(&host.id)),
         }
     }
 
@@ -136,16 +136,18 @@ fn advertises(process: &Process, urls: &[String], local: bool) -> bool {
     own.any(|url| urls.contains(url) && (local || !is_local_url(url)))
 }
 
-/// The addresses of the names in `urls`, on the host `peer` and on the console.
+/// The addresses of the names in `urls`, on the host `peer` or else on the console.
 async fn resolve(planner: &Planner, peer: Option<&HostSummary>, urls: &[String]) -> Vec<String> {
     let mut found = Vec::new();
     for name in addresses_of(urls) {
-        found.extend(route::lookup(&name).await);
         if let Some(peer) = peer
             && let Ok(connection) = planner.connect(&peer.id, &peer.name).await
         {
             let text = ask(&connection, Command::new(["getent", "ahosts", "--", &name])).await.unwrap_or_default();
             found.extend(text.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned));
+        }
+        if found.is_empty() {
+            found = route::lookup(&name).await;
         }
     }
     found.retain(|address| !is_loopback(address));

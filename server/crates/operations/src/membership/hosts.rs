@@ -27,10 +27,12 @@ pub(crate) fn has_address(host: &HostSummary, addresses: &[String]) -> bool {
     reported.chain([&host.address]).any(|own| addresses.iter().any(|address| address.eq_ignore_ascii_case(own)))
 }
 
-/// The registered host that has the address of one of `urls`.
+/// The host that has the address of one of `urls`. Sites can reuse host names, so among several the registered address decides.
 pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&'h HostSummary> {
     let addresses = addresses_of(urls);
-    hosts.iter().find(|host| has_address(host, &addresses))
+    let mut matching = hosts.iter().filter(|host| has_address(host, &addresses));
+    let only = matching.next().filter(|_| matching.next().is_none());
+    only.or_else(|| hosts.iter().find(|host| addresses.contains(&host.address)))
 }
 
 /// Lets a host go that the console has down for a member which the cluster does not list any more: somebody removed it with etcdctl, or a
