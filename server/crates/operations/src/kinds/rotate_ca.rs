@@ -43,6 +43,12 @@ fn compose(survey: &Survey, params: &TlsParams) -> Result<Plan, PlanError> {
         let warning = "Certificates have expired, so all members restart at the same time. Afterwards, every client needs \
                        the new CA and a new certificate from the Security tab";
         plan.warnings.push(warning.into());
+        if !survey.nodes.iter().any(|node| node.has_expired(survey.now)) {
+            let answer = "only the console's client certificate has expired, so the cluster may be healthy";
+            let advice =
+                "To avoid the outage, first renew the certificates or enter a new one under Actions → Connection";
+            plan.checks.push(Check::new("console_certificate", "", Verdict::Warn, answer, advice));
+        }
     } else {
         plan.checks.extend(survey.rolling_checks());
         plan.steps.extend(rotation.rolling());
