@@ -158,7 +158,8 @@ fn row((index, status): (usize, &CertificateStatus)) -> Row {
             Cell::Text(date(*not_after)),
             Cell::text_or_dash(subject.as_str()),
             Cell::text_or_dash(issuer.as_str()),
-            Cell::text_or_dash(names.join(", ")),
+            // Members do not check the names in a client certificate.
+            if status.usage == CertificateUse::Console { Cell::Empty } else { Cell::text_or_dash(names.join(", ")) },
         ],
         None => [Cell::Empty, Cell::Muted(status.problem.clone()), Cell::Empty, Cell::Empty],
     });
