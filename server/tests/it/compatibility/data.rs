@@ -69,6 +69,10 @@ fn assert_contains(actual: &Value, expected: &Value, at: &str) {
                 assert_contains(actual, expected, &format!("{at}[{index}]"));
             }
         }
+        // The setup command must still install the recorded key, and may install more forms of it afterwards.
+        (Value::String(actual), Value::String(expected)) if at == "/ssh-key.one_liner" => {
+            assert!(actual.starts_with(expected.as_str()), "{at}: {actual}");
+        }
         _ => assert_eq!(actual, expected, "{at}"),
     }
 }
