@@ -27,7 +27,7 @@ pub(super) fn is_private(name: &str, command: &str) -> bool {
     let mut references = command.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
     let expanded = references.any(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next() == Some(name));
     let harmless = name.starts_with("ETCD_") || name.ends_with("_FILE") || HARMLESS.contains(&name) || expanded;
-    !harmless || ["PASSWORD", "SECRET"].iter().any(|word| name.contains(word))
+    !harmless || ["PASS", "SECRET"].iter().any(|word| name.contains(word))
 }
 
 impl MemberConfig {
