@@ -32,7 +32,7 @@ test("a snapshot says how it is proven, and shows what lies beside it", async ({
   for (const file of ["/etc/etcd/etcd.conf", "/usr/lib/systemd/system/etcd.service"]) {
     await expect(beside.getByText(file, { exact: true }), "one of each member").toHaveCount(cluster.hosts.length);
   }
-  await beside.getByText("/etc/etcd/etcd.conf").first().click();
+  await beside.getByText("/etc/etcd/etcd.conf", { exact: true }).first().click();
   await expect(beside.getByText(/initial-cluster-token/).first()).toBeVisible();
   const rows = await server.api.list("/audit");
   expect(rows.some((row: { action: string; object: string }) => row.action === "snapshot.bundle" && row.object === snapshot.name)).toBe(true);
