@@ -47,6 +47,7 @@ pub mod time;
 pub mod tls;
 pub mod tokens;
 pub mod trend;
+pub mod upgrade;
 pub mod users;
 pub mod version;
 pub mod wide;
