@@ -42,6 +42,7 @@ pub mod quorum;
 pub mod serving;
 pub mod shell;
 pub mod snapshots;
+pub mod space;
 pub mod ssh_key;
 pub mod time;
 pub mod tls;
