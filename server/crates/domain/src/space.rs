@@ -1,0 +1,209 @@
+//! Space maintenance and consistency: the parameters of the operations, and the comparison of member hashes.
+
+use crate::{
+    ids::{ClusterId, MemberId},
+    wide::Wide,
+};
+use serde::{Deserialize, Serialize};
+
+/// The history that `compact` keeps by default, so that watchers which lag a little are not canceled.
+pub const DEFAULT_KEEP_REVISIONS: u64 = 1000;
+
+/// Parameters of `compact`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct CompactParams {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// Number of recent revisions to keep; 1000 if omitted. Ignored if `revision` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_revisions: Option<Wide>,
+    /// The oldest revision that stays readable; calculated from `keep_revisions` if omitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Wide>,
+}
+
+/// Parameters of `defragment`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct DefragmentParams {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The members to defragment; empty for all voting members.
+    #[serde(default)]
+    pub members: Vec<MemberId>,
+}
+
+/// Parameters of `reclaim_space`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ReclaimSpaceParams {
+    /// The cluster.
+    pub cluster: ClusterId,
+}
+
+/// Parameters of `repair_corruption`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RepairCorruptionParams {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The member to rebuild. If omitted: the member whose hash differs from the majority's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<MemberId>,
+    /// Unique name for the files and data that the operation saves on the host; generated if empty.
+    #[serde(default)]
+    pub token: String,
+}
+
+/// The percentage of a database file that is free pages, which a defragmentation returns to the file system.
+pub fn fragmentation(size: u64, in_use: u64) -> u8 {
+    let percent = size.saturating_sub(in_use).saturating_mul(100).checked_div(size).unwrap_or(0);
+    u8::try_from(percent).unwrap_or(100)
+}
+
+/// The database size below which a NOSPACE alarm is disarmed. Closer to the quota, clients would raise it again at once.
+pub fn headroom_limit(quota: u64) -> u64 {
+    quota / 10 * 9
+}
+
+/// The result of a consistency check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ConsistencyVerdict {
+    /// All voting members have the same hash.
+    Consistent,
+    /// A majority has the same hash, and at least one member differs.
+    Diverged,
+    /// The hashes differ, and no hash has a majority.
+    NoMajority,
+    /// No difference was found, but some members returned no hash.
+    Incomplete,
+}
+
+/// One voting member in a consistency check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct MemberHash {
+    /// Member ID.
+    pub id: MemberId,
+    /// Member name.
+    pub name: String,
+    /// Hash of the key-value store, as `etcdctl endpoint hashkv` prints it. Null if the member returned none.
+    pub hash: Option<u32>,
+    /// The revision at which the hashed history begins; 0 if it was never compacted.
+    pub compact_revision: Wide,
+    /// Why there is no hash; otherwise empty.
+    pub error: String,
+    /// The member has applied the raft log, but does not have the revision that the other members have.
+    pub lacks_revision: bool,
+    /// The member's data differs from the majority's.
+    pub differs: bool,
+}
+
+impl MemberHash {
+    /// Equal for members with the same data; none if the data is unknown.
+    fn state(&self) -> Option<(Option<u32>, Wide)> {
+        (self.hash.is_some() || self.lacks_revision).then_some((self.hash, self.compact_revision))
+    }
+}
+
+/// The hashes of all voting members at one revision. Learners do not serve the request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ConsistencyReport {
+    /// The compared revision.
+    pub revision: Wide,
+    /// The result.
+    pub verdict: ConsistencyVerdict,
+    /// The voting members, by name.
+    pub members: Vec<MemberHash>,
+}
+
+impl ConsistencyReport {
+    /// Compares the hashes of all voting members, and marks those that differ from the majority.
+    pub fn compare(revision: Wide, mut members: Vec<MemberHash>) -> Self {
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        let states: Vec<_> = members.iter().filter_map(MemberHash::state).collect();
+        let votes = |state| states.iter().filter(|other| **other == state).count();
+        let majority = states.iter().copied().find(|state| state.0.is_some() && votes(*state) > members.len() / 2);
+        for member in &mut members {
+            member.differs = majority.zip(member.state()).is_some_and(|(majority, own)| own != majority);
+        }
+        let verdict = match (states.windows(2).all(|pair| pair[0] == pair[1]), majority) {
+            (true, Some(_)) if states.len() == members.len() => ConsistencyVerdict::Consistent,
+            (true, _) => ConsistencyVerdict::Incomplete,
+            (false, Some(_)) => ConsistencyVerdict::Diverged,
+            (false, None) => ConsistencyVerdict::NoMajority,
+        };
+        Self { revision, verdict, members }
+    }
+
+    /// The members whose data differs from the majority's.
+    pub fn differing(&self) -> impl Iterator<Item = &MemberHash> {
+        self.members.iter().filter(|member| member.differs)
+    }
+
+    /// The result as one sentence, without a final period.
+    pub fn summary(&self) -> String {
+        let at = self.revision;
+        match self.verdict {
+            ConsistencyVerdict::Consistent => format!("All voting members have the same hash at revision {at}"),
+            ConsistencyVerdict::Diverged => {
+                let names: Vec<&str> = self.differing().map(|member| member.name.as_str()).collect();
+                format!("The data of {} differs from the majority's at revision {at}", names.join(", "))
+            }
+            ConsistencyVerdict::NoMajority => format!("The hashes differ at revision {at}, and none has a majority"),
+            ConsistencyVerdict::Incomplete => {
+                let failed = self.members.iter().filter(|member| member.hash.is_none());
+                let failed: Vec<String> = failed.map(|member| format!("{}: {}", member.name, member.error)).collect();
+                format!("Some members returned no hash ({})", failed.join("; "))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ConsistencyVerdict::*, *};
+
+    /// 0 is an unreachable member, and 9 a member that lacks the revision.
+    fn compare(hashes: &[u32]) -> (ConsistencyVerdict, Vec<u64>) {
+        let member = |(id, &hash): (u64, &u32)| MemberHash {
+            id: MemberId(id),
+            name: format!("m{id}"),
+            hash: Some(hash).filter(|hash| ![0, 9].contains(hash)),
+            compact_revision: Wide(0),
+            error: String::new(),
+            lacks_revision: hash == 9,
+            differs: false,
+        };
+        let report = ConsistencyReport::compare(Wide(7), (1..).zip(hashes).map(member).collect());
+        (report.verdict, report.differing().map(|member| member.id.0).collect())
+    }
+
+    #[test]
+    fn only_a_majority_of_all_voters_identifies_a_differing_member() {
+        assert_eq!(compare(&[1]), (Consistent, vec![]));
+        assert_eq!(compare(&[1, 1, 1]), (Consistent, vec![]));
+        assert_eq!(compare(&[2, 1, 1]), (Diverged, vec![1]));
+        assert_eq!(compare(&[1, 9, 1]), (Diverged, vec![2]));
+        assert_eq!(compare(&[1, 2, 1, 0, 1]), (Diverged, vec![2]));
+        assert_eq!(compare(&[1, 1, 0]), (Incomplete, vec![]));
+        assert_eq!(compare(&[0, 0, 0]), (Incomplete, vec![]));
+        for hashes in [&[1, 2][..], &[1, 2, 3], &[1, 2, 0], &[1, 9, 9], &[1, 1, 2, 0, 0]] {
+            assert_eq!(compare(hashes), (NoMajority, vec![]), "{hashes:?}");
+        }
+    }
+
+    #[test]
+    fn fragmentation_is_the_free_percentage() {
+        let percentages = [(0, 0), (100, 100), (100, 120), (200, 50)].map(|(size, in_use)| fragmentation(size, in_use));
+        assert_eq!(percentages, [0, 0, 0, 75]);
+    }
+}
