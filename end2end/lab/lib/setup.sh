@@ -4,6 +4,7 @@
 SUITE=bookworm                      # what the hosts run
 ETCD_SUITES="bookworm trixie forky" # where etcd binaries come from (3.4.23, 3.5.16, a newer 3.5)
 ETCD_WANTED=3.5.16                  # setup fails without this one
+ETCD_UPSTREAM=https://github.com/etcd-io/etcd/releases/download
 DISK_WANTED=6                       # GiB: the cache and nine hosts with etcd
 BASE_PACKAGES=systemd-sysv,dbus,libpam-systemd,openssh-server,sudo,ca-certificates,curl,iproute2,iputils-ping,procps,nftables,tcsh
 # A base made from another list lies beside this one, so hosts that run keep theirs.
@@ -139,6 +140,14 @@ install_packages() { # install_packages I PACKAGE..: for packages that are too l
   inside "$i" sh -c 'DEBIAN_FRONTEND=noninteractive apt-get -qq --no-install-recommends install /var/cache/apt/archives/*.deb'
 }
 
+pack_release() { # pack_release VERSION DIR NAME: publish DIR/NAME in the mirror
+  local to=$CACHE/mirror/v$1
+  mkdir -p "$to"
+  # As in upstream's archives, the owner is not root: an installer must set the owner itself.
+  tar -C "$2" --sort=name --mtime=@0 --owner=528287 --group=89939 --numeric-owner -czf "$to/$3.tar.gz" "$3"
+  (cd "$to" && sha256sum "$3.tar.gz" >SHA256SUMS.part && mv SHA256SUMS.part SHA256SUMS)
+}
+
 make_mirror() { # etcd tarballs with upstream's names and layout: $MIRROR/vX.Y.Z/etcd-vX.Y.Z-linux-amd64.tar.gz; Debian's packages in $MIRROR/apt
   mirror_ready && return
   say "fetching etcd from Debian ($ETCD_SUITES)"
@@ -158,17 +167,36 @@ make_mirror() { # etcd tarballs with upstream's names and layout: $MIRROR/vX.Y.Z
         cp "$w"/debs/etcd-*_"$full"_*.deb "$CACHE/mirror/apt/"
       fi
       [[ ! -e $CACHE/mirror/v$v/SHA256SUMS ]] || continue # an older lab's, which somebody may be reading
-      mkdir -p "$w/$v/x" "$w/$v/$n" "$CACHE/mirror/v$v"
+      mkdir -p "$w/$v/x" "$w/$v/$n"
       for deb in "$w"/debs/etcd-*_"$full"_*.deb; do dpkg -x "$deb" "$w/$v/x"; done
       cp "$w/$v"/x/usr/bin/etcd* "$w/$v/$n/"   # 3.4 has no etcdutl
-      # as in upstream's archives the owner is not root: an installer must set it itself
-      tar -C "$w/$v" --sort=name --mtime=@0 --owner=528287 --group=89939 --numeric-owner -czf "$CACHE/mirror/v$v/$n.tar.gz" "$n"
-      (cd "$CACHE/mirror/v$v" && sha256sum "$n.tar.gz" >SHA256SUMS.part && mv SHA256SUMS.part SHA256SUMS)
+      pack_release "$v" "$w/$v" "$n"
     done
     mv "$w/Packages" "$CACHE/mirror/apt/"
   )
   mirror_ready || die "etcd $ETCD_WANTED is not in the archive"
 }
+
+# Debian has no current etcd. Each directory in etcd/ pins one release as Go tool dependencies.
+add_current_releases() (
+  PATH=$PATH:/usr/local/go/bin # sudo resets PATH
+  w=$(mktemp -d); trap 'rm -rf "$w"' EXIT
+  for module in "$HERE"/etcd/*/; do
+    v=$(basename "$module"); n=etcd-v$v-linux-$(dpkg --print-architecture)
+    [[ ! -e $CACHE/mirror/v$v/SHA256SUMS ]] || continue
+    mkdir "$w/$n"
+    if command -v go >/dev/null && say "building etcd $v" &&
+      CGO_ENABLED=0 go -C "$module" build -buildvcs=false -trimpath -ldflags='-s -w' -o "$w/$n/" go.etcd.io/etcd/{server,etcdctl,etcdutl}/v3; then
+      mv "$w/$n/server" "$w/$n/etcd"
+    else
+      say "downloading etcd $v"
+      (cd "$w" && curl -fsSL --remote-name-all "$ETCD_UPSTREAM/v$v/"{SHA256SUMS,"$n.tar.gz"} &&
+        sha256sum --quiet --ignore-missing -c SHA256SUMS && tar -xzf "$n.tar.gz") ||
+        die "cannot get etcd $v: install Go 1.26 or later, or allow access to $ETCD_UPSTREAM"
+    fi
+    pack_release "$v" "$w" "$n"
+  done
+)
 
 setup() {
   mkdir -p "$CACHE" "$HOSTS" "$CG"

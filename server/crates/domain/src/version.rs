@@ -2,7 +2,7 @@
 //! version stand in this table or in a function that takes a `Version`, never in an `if` elsewhere.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use std::{fmt, str::FromStr};
+use std::{cmp::Reverse, fmt, ops::Range, str::FromStr};
 
 /// An etcd release, `3.5.16`. Ordered by number. A string in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,9 +36,43 @@ impl Version {
         format!("etcd-v{self}-linux-{}", arch.release_name())
     }
 
-    /// What stands against installing it; empty for a good one.
+    /// The release line: `(3, 5)` for 3.5.16.
+    pub const fn line(self) -> (u16, u16) {
+        (self.major, self.minor)
+    }
+
+    /// The newest known release of this line, or `None` for an unknown line.
+    pub fn newest_of_line(self) -> Option<Self> {
+        NEWEST.into_iter().find(|newest| newest.line() == self.line())
+    }
+
+    /// The known releases of this line, newest first.
+    pub fn line_releases(self) -> Vec<Self> {
+        let patches = self.newest_of_line().into_iter().flat_map(|newest| (0..=newest.patch).rev());
+        patches.map(|patch| Self { patch, ..self }).collect()
+    }
+
+    /// Whether the version data covers this release.
+    pub fn is_known(self) -> bool {
+        self.newest_of_line().is_some_and(|newest| self <= newest)
+    }
+
+    /// The known issues, most severe first. An unknown release gets a note, so only a known release can have none.
     pub fn marks(self) -> Vec<Mark> {
-        MARKS.iter().filter(|(from, fixed, _)| *from <= self && self < *fixed).map(|(_, _, mark)| *mark).collect()
+        let affects = |ranges: &[Affected]| {
+            let mut ranges = ranges.iter();
+            self.major == 3 && ranges.any(|(minor, patches)| *minor == self.minor && patches.contains(&self.patch))
+        };
+        let issues = ISSUES.iter().filter(|(_, ranges, _)| affects(ranges));
+        let issues = issues.map(|&(severity, _, text)| Mark { severity, text });
+        let end_of_life = (self < Self::OLDEST_MANAGED).then_some(END_OF_LIFE);
+        end_of_life.into_iter().chain(issues).chain((!self.is_known()).then_some(UNKNOWN)).collect()
+    }
+
+    /// Whether the Status call needs the root role while authentication is enabled (CHANGELOG-3.5, CHANGELOG-3.6).
+    pub fn status_needs_root(self) -> bool {
+        (Self::new(3, 5, 28)..Self::new(3, 5, 32)).contains(&self)
+            || (Self::new(3, 6, 0)..Self::new(3, 6, 12)).contains(&self)
     }
 
     /// Whether this console installs it (design: 3.5 and later lines of 3; older ones can only be looked at).
@@ -162,74 +196,63 @@ pub enum Severity {
     DataLoss,
 }
 
-/// (first affected, first fixed, mark). Sources: etcd CHANGELOG-3.5/3.6 and the advisories named in each text.
-const MARKS: [(Version, Version, Mark); 9] = [
-    (
-        Version::new(3, 5, 0),
-        Version::new(3, 5, 3),
-        Mark {
-            severity: Severity::DataLoss,
-            text: "Members can have inconsistent data after a crash (fixed in 3.5.3)",
-        },
-    ),
-    (
-        Version::new(3, 5, 0),
-        Version::new(3, 5, 5),
-        Mark {
-            severity: Severity::DataLoss,
-            text: "A single-member cluster can lose an acknowledged write (fixed in 3.5.5)",
-        },
-    ),
-    (
-        Version::new(3, 5, 0),
-        Version::new(3, 5, 6),
-        Mark {
-            severity: Severity::DataLoss,
-            text: "A crash during defragmentation can cause inconsistent revisions (fixed in 3.5.6)",
-        },
-    ),
-    (
-        Version::new(3, 5, 1),
-        Version::new(3, 5, 20),
-        Mark {
-            severity: Severity::Avoid,
-            text: "A learner's promotion is not saved in the v3 store: upgrade to 3.5.32 or later before upgrading \
-             to 3.6 (fixed in 3.5.20)",
-        },
-    ),
-    (
-        Version::new(3, 5, 0),
-        Version::new(3, 5, 22),
-        Mark { severity: Severity::Note, text: "--force-new-cluster can leave old members behind (fixed in 3.5.22)" },
-    ),
-    (
-        Version::new(3, 5, 0),
-        Version::new(3, 5, 25),
-        Mark { severity: Severity::Note, text: "--force-new-cluster can leave learners behind (fixed in 3.5.25)" },
-    ),
-    (
-        Version::new(3, 5, 0),
-        Version::new(3, 5, 30),
-        Mark { severity: Severity::Note, text: "A member cannot be added while another is down (fixed in 3.5.30)" },
-    ),
-    (
-        Version::new(3, 5, 0),
-        Version::new(3, 5, 30),
-        Mark {
-            severity: Severity::Avoid,
-            text: "Authentication bypass, CVE-2026-33413 and CVE-2026-44283 (fixed in 3.5.30)",
-        },
-    ),
-    (
-        Version::new(3, 6, 0),
-        Version::new(3, 6, 11),
-        Mark { severity: Severity::Avoid, text: "Authentication bypass, CVE-2026-44283 (fixed in 3.6.11)" },
-    ),
+/// The date of the etcd changelogs from which [`NEWEST`] and the known issues were taken.
+pub const DATA_DATE: &str = "2026-11-14";
+
+/// The newest known release of each line, oldest line first.
+pub const NEWEST: [Version; 4] =
+    [Version::new(3, 4, 45), Version::new(3, 5, 36), Version::new(3, 6, 17), Version::new(3, 7, 4)];
+
+/// The versions that the install wizard offers, the default first. Other versions can be entered.
+pub const OFFERED: [Version; 7] = [
+    NEWEST[1],
+    NEWEST[2],
+    NEWEST[3],
+    Version::new(3, 6, 14),
+    Version::new(3, 5, 33),
+    Version::new(3, 5, 30),
+    Version::new(3, 5, 16),
 ];
 
-/// Versions the install wizard offers, newest of the proposed line first. Others can be typed.
-pub const OFFERED: [Version; 4] =
-    [Version::new(3, 5, 33), Version::new(3, 5, 30), Version::new(3, 5, 16), Version::new(3, 6, 14)];
+const END_OF_LIFE: Mark =
+    Mark { severity: Severity::Avoid, text: "etcd 3.4 and earlier have reached end of life and get no more fixes" };
+
+const UNKNOWN: Mark = Mark {
+    severity: Severity::Note,
+    text: "The console has no data about this release; check etcd's changelog for known issues",
+};
+
+/// A minor version of etcd 3 and its affected patch releases.
+type Affected = (u16, Range<u16>);
+
+/// Known issues from etcd's changelogs, most severe first.
+#[rustfmt::skip]
+const ISSUES: &[(Severity, &[Affected], &str)] = &[
+    (Severity::DataLoss, &[(5, 0..3)], "Members can have inconsistent data after a crash (fixed in 3.5.3)"),
+    (Severity::DataLoss, &[(5, 0..5)], "A single-member cluster can lose an acknowledged write (fixed in 3.5.5)"),
+    (Severity::DataLoss, &[(5, 0..6)],
+        "A crash during defragmentation can cause inconsistent revisions (fixed in 3.5.6)"),
+    (Severity::Avoid, &[(5, 0..23), (6, 0..5)],
+        "A member that receives a Raft snapshot during defragmentation can corrupt its data (fixed in 3.5.23 and 3.6.5)"),
+    (Severity::Avoid, &[(5, 1..20)],
+        "A learner's promotion is not saved in the v3 store: upgrade to 3.5.32 or later before upgrading to 3.6 \
+         (fixed in 3.5.20)"),
+    (Severity::Avoid, &[(5, 0..28), (6, 0..9)], "Authentication bypass, CVE-2026-33413 (fixed in 3.5.28 and 3.6.9)"),
+    (Severity::Avoid, &[(5, 0..30), (6, 0..11)], "Authentication bypass, CVE-2026-44283 (fixed in 3.5.30 and 3.6.11)"),
+    (Severity::Avoid, &[(5, 0..33), (6, 0..14), (7, 0..1)],
+        "A user who may read one key can watch all keys that follow it (fixed in 3.5.33, 3.6.14 and 3.7.1)"),
+    (Severity::Avoid, &[(7, 0..4)],
+        "A member can panic at startup on WAL entries that an older release wrote (fixed in 3.7.4)"),
+    (Severity::Note, &[(5, 0..22), (6, 0..1)],
+        "--force-new-cluster can leave old members behind (fixed in 3.5.22 and 3.6.1)"),
+    (Severity::Note, &[(5, 0..25), (6, 0..6)],
+        "--force-new-cluster can leave learners behind (fixed in 3.5.25 and 3.6.6)"),
+    (Severity::Note, &[(5, 0..36), (6, 0..17), (7, 0..4)],
+        "--force-new-cluster can leave a member unable to start if its database is ahead of its WAL (fixed in \
+         3.5.36, 3.6.17 and 3.7.4)"),
+    (Severity::Note, &[(5, 0..30), (6, 0..11)],
+        "A member cannot be added while another is down (fixed in 3.5.30 and 3.6.11)"),
+];
 
 /// An etcd version offered for installation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -241,18 +264,21 @@ pub struct Offer {
     pub held: bool,
     /// Known issues, one sentence each.
     pub marks: Vec<String>,
+    /// The date of the data about known issues, as `YYYY-MM-DD`.
+    pub marks_date: String,
 }
 
 impl Offer {
     /// The offer of `version`.
     pub fn new(version: Version, held: bool) -> Self {
-        Self { version, held, marks: version.marks().iter().map(|mark| mark.text.to_owned()).collect() }
+        let marks = version.marks().iter().map(|mark| mark.text.to_owned()).collect();
+        Self { version, held, marks, marks_date: DATA_DATE.to_owned() }
     }
 }
 
-/// What to propose of what a source holds: the newest 3.5 (design §6); none when it holds none of the offered ones.
+/// The version to propose among those that a source has: the newest release of the oldest installable line.
 pub fn proposed(held: &[Version]) -> Option<Version> {
-    held.iter().copied().filter(|v| (v.major, v.minor) == (3, 5)).max()
+    held.iter().copied().filter(|v| v.installable()).min_by_key(|v| (v.line(), Reverse(v.patch)))
 }
 
 #[cfg(test)]
@@ -277,23 +303,37 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_3_5_that_a_source_holds_is_proposed() {
-        let (guide, newest) = (Version::new(3, 5, 16), Version::new(3, 5, 33));
-        assert_eq!(proposed(&OFFERED), Some(newest));
-        assert_eq!(proposed(&[Version::new(3, 6, 14), guide]), Some(guide));
-        assert_eq!(proposed(&[Version::new(3, 6, 14)]), None);
-        assert!(!Offer::new(guide, true).marks.is_empty());
+    fn the_newest_release_of_the_oldest_line_is_proposed() {
+        let v = |minor, patch| Version::new(3, minor, patch);
+        assert_eq!(proposed(&OFFERED), Some(OFFERED[0]));
+        assert_eq!(proposed(&[v(6, 14), v(5, 16), v(4, 23)]), Some(v(5, 16)));
+        assert_eq!(proposed(&[v(7, 4), v(6, 14), v(6, 17)]), Some(v(6, 17)));
+        assert_eq!(proposed(&[v(4, 23)]), None);
     }
 
     #[test]
-    fn the_guides_version_is_selectable_with_its_marks() {
-        let guide = Version::new(3, 5, 16);
-        assert!(OFFERED.contains(&guide) && guide.installable());
-        assert!(guide.marks().iter().any(|m| m.text.contains("3.5.32")));
-        let forced = |v: Version| v.marks().iter().filter(|m| m.text.contains("--force-new-cluster")).count();
-        let patches = [16, 21, 22, 24, 25].map(|patch| forced(Version::new(3, 5, patch)));
-        assert_eq!(patches, [2, 2, 1, 1, 0], "old members before 3.5.22, learners before 3.5.25");
-        assert!(Version::new(3, 5, 33).marks().is_empty());
-        assert!(!Version::new(3, 4, 23).installable());
+    fn an_issue_ends_with_its_fix_on_each_line() {
+        let has = |text, minor, patch| Version::new(3, minor, patch).marks().iter().any(|m| m.text.contains(text));
+        let fixes = [("corrupt", 5, 23), ("corrupt", 6, 5), ("watch", 5, 33), ("watch", 6, 14), ("watch", 7, 1)];
+        for (text, minor, fixed) in fixes {
+            assert!(has(text, minor, fixed - 1) && !has(text, minor, fixed), "{text} in 3.{minor}.{fixed}");
+        }
+        assert!(ISSUES.is_sorted_by_key(|(severity, ..)| Reverse(*severity)));
+    }
+
+    #[test]
+    fn only_a_known_and_supported_release_has_no_marks() {
+        assert!(NEWEST[1..].iter().all(|newest| newest.marks().is_empty()));
+        assert_eq!(NEWEST[0].marks(), [END_OF_LIFE]);
+        for unknown in [Version::new(3, 5, 99), Version::new(3, 8, 0), Version::new(4, 5, 1)] {
+            assert_eq!(unknown.marks(), [UNKNOWN], "{unknown}");
+        }
+    }
+
+    #[test]
+    fn a_line_lists_its_releases_newest_first() {
+        let releases = Version::new(3, 7, 0).line_releases();
+        assert_eq!((releases.first(), releases.last()), (Some(&NEWEST[3]), Some(&Version::new(3, 7, 0))));
+        assert_eq!(Version::new(3, 8, 0).line_releases(), []);
     }
 }

@@ -5,7 +5,7 @@
 mod digests;
 mod fetch;
 
-pub use fetch::{Release, fetch_digest, fetch_release, holds};
+pub use fetch::{Release, fetch_digest, fetch_release, holds, newest_held};
 
 use quorate_domain::version::{Arch, Version};
 
@@ -71,11 +71,10 @@ pub fn parse_sums(text: &str) -> Vec<(String, String)> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use quorate_domain::version::OFFERED;
 
     #[test]
-    fn every_offered_version_has_digests_for_both_architectures() {
-        for version in OFFERED {
+    fn shipped_digests_are_sha256_for_both_architectures() {
+        for (version, ..) in digests::DIGESTS {
             for arch in [Arch::Amd64, Arch::Arm64] {
                 let digest = shipped_digest(version, arch).expect("digest");
                 assert!(digest.len() == 64 && digest.bytes().all(|b| b.is_ascii_hexdigit()), "{version}");

@@ -30,6 +30,12 @@ use wire::Wire;
 
 /// The version that tests run unless they are about another (the guide's).
 pub const VERSION: &str = "3.5.16";
+/// The current release of the 3.5 line in the lab's mirror.
+pub const ETCD_3_5: &str = "3.5.36";
+/// The current release of the 3.6 line in the lab's mirror.
+pub const ETCD_3_6: &str = "3.6.17";
+/// The current release of the 3.7 line in the lab's mirror.
+pub const ETCD_3_7: &str = "3.7.4";
 /// How long a cluster may take to agree on something; generous, because a loaded machine is no failure.
 pub const PATIENCE: Duration = Duration::from_secs(40);
 /// Deadline of a single call in tests that are not about deadlines.

@@ -30,14 +30,19 @@ impl Binaries {
         Self { version, directory: directory.into() }
     }
 
+    /// The first of `versions` that is already unpacked below `home`.
+    pub fn cached(versions: &[Version], home: &Path) -> Option<Self> {
+        versions.iter().find_map(|&version| Some(Self { version, directory: found(version, home)? }))
+    }
+
     /// Brings them into a directory of their own below `home`: from there if they came before, else from the archive below `base`,
     /// which is kept in `cache`.
     ///
     /// # Errors
     /// `NoBinaries`, `Local`. Dropping the future leaves nothing that the next call would take for whole.
     pub async fn bring(version: Version, base: &str, cache: &Path, home: &Path) -> Result<Self, ThrowawayError> {
-        if let Some(directory) = found(version, home) {
-            return Ok(Self { version, directory });
+        if let Some(binaries) = Self::cached(&[version], home) {
+            return Ok(binaries);
         }
         let missing = |reason: String, source| ThrowawayError::NoBinaries { version, reason, source };
         let machine = std::env::consts::ARCH;

@@ -10,12 +10,12 @@ use quorate_domain::{
     Problem, ProblemKind, SecretId,
     ids::{DrillId, SnapshotId},
     snapshots::Snapshot,
-    version::{OFFERED, Version, proposed},
+    version::{Arch, Version},
 };
 use quorate_etcd::Access;
+use quorate_remote::releases;
 use quorate_throwaway::{Binaries, Room, Throwaway, ThrowawayError, sweep};
 use std::{
-    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::{Arc, Mutex},
@@ -171,14 +171,23 @@ impl Backups {
     async fn binaries_for(&self, version: Option<Version>) -> Result<Binaries, String> {
         let config = &self.config;
         let (base, cache, home) = (&config.etcd_download_url, config.release_cache(), config.data_dir.join("etcd"));
-        let mut problem = String::new();
-        for version in candidates(version) {
-            match Binaries::bring(version, base, &cache, &home).await {
-                Ok(binaries) => return Ok(binaries),
-                Err(error) => problem = error.to_string(),
-            }
+        if let Some(binaries) = Binaries::cached(&candidates(version), &home) {
+            return Ok(binaries);
         }
-        Err(problem)
+        let arch = Arch::from_uname(std::env::consts::ARCH).unwrap_or(Arch::Amd64);
+        let release = self.release_for(version, arch).await;
+        Binaries::bring(release, base, &cache, &home).await.map_err(|error| error.to_string())
+    }
+
+    /// The best release in the download source for a snapshot of `version`. If the source has none, the best
+    /// release anyway, so that its download reports the reason.
+    pub(crate) async fn release_for(&self, version: Option<Version>, arch: Arch) -> Version {
+        let wanted = candidates(version);
+        let held = match wanted.len() {
+            1 => None,
+            _ => releases::newest_held(&self.config.etcd_download_url, &wanted, arch).await,
+        };
+        held.or(wanted.first().copied()).unwrap_or(Version::OLDEST_MANAGED)
     }
 
     /// Which access the snapshot's cluster has, while the console knows one.
@@ -203,25 +212,13 @@ fn good(snapshot: Snapshot) -> Result<Snapshot, CoreError> {
     Err(Problem::new(ProblemKind::Conflict, title).with_detail(why).into())
 }
 
-/// Which versions are tried, best first. Of a database that only names its line (`3.5.0`), the newest patch of that reads it best. Where
-/// nobody knows who wrote it, it was most likely one of the line that installs propose, which also reads the one before.
-pub(crate) fn candidates(version: Option<Version>) -> Vec<Version> {
-    if let Some(version) = version.filter(|version| version.patch > 0) {
-        return vec![version];
+/// The releases that can open a snapshot of `version`, best first. An uploaded snapshot records only its line (`3.6.0`).
+/// etcd 3.5 also opens snapshots of 3.4, and is the most likely origin of a snapshot without a version.
+fn candidates(version: Option<Version>) -> Vec<Version> {
+    match version {
+        Some(version) if version.patch > 0 || (version.installable() && !version.is_known()) => vec![version],
+        _ => version.unwrap_or(Version::OLDEST_MANAGED).max(Version::OLDEST_MANAGED).line_releases(),
     }
-    let same = |other: &Version| version.is_some_and(|v| (v.major, v.minor) == (other.major, other.minor));
-    let mut ordered: Vec<Version> = OFFERED.into_iter().filter(same).collect();
-    ordered.sort_unstable_by_key(|version| Reverse(*version));
-    if ordered.is_empty() {
-        let newer = |other: &Version| version.is_none_or(|version| version < *other);
-        let mut left: Vec<Version> = OFFERED.into_iter().filter(newer).collect();
-        while let Some(next) = proposed(&left) {
-            left.retain(|version| *version != next);
-            ordered.push(next);
-        }
-    }
-    ordered.extend(version);
-    ordered
 }
 
 #[cfg(test)]
@@ -243,6 +240,9 @@ mod tests {
         assert_eq!((of_line.first(), of_line.last()), (Some(&newest), Some(&line)));
         let newer = candidates(Some(Version::new(3, 6, 0)));
         assert!(newer.iter().all(|version| version.minor == 6), "nothing older reads it: {newer:?}");
+        assert!(newer.contains(&Version::new(3, 6, 5)), "a mirror may have any release of the line");
+        let unknown = Version::new(3, 9, 0);
+        assert_eq!(candidates(Some(unknown)), [unknown]);
         let older = candidates(Some(Version::new(3, 4, 0)));
         assert_eq!(older.first(), Some(&newest), "the line after it does");
     }

@@ -4,17 +4,23 @@
 
 use super::{DigestTrust, Progress, archive_url, expected_digest, parse_sums, sums_url};
 use crate::{error::RemoteError, proxy};
+use futures::future::join_all;
 use quorate_domain::version::{Arch, Version};
 use sha2::{Digest, Sha256};
 use std::{
     path::{Path, PathBuf},
     process::Stdio,
+    time::Duration,
 };
 use tokio::{
     fs,
     io::{AsyncReadExt, AsyncWriteExt},
     process,
+    time::timeout,
 };
+
+const PROBES_AT_ONCE: usize = 6;
+const SEARCH_DEADLINE: Duration = Duration::from_secs(10);
 
 /// An archive on the console's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +48,20 @@ pub async fn fetch_digest(base: &str, version: Version, arch: Arch) -> Result<(S
 /// Whether the source holds the archive and can be reached right now; upstream is asked too.
 pub async fn holds(base: &str, version: Version, arch: Arch) -> bool {
     sum_of(base, version, arch).await.is_ok()
+}
+
+/// The first of `wanted` that the source has. `None` also if the source does not respond in time.
+pub async fn newest_held(base: &str, wanted: &[Version], arch: Arch) -> Option<Version> {
+    let search = async {
+        for batch in wanted.chunks(PROBES_AT_ONCE) {
+            let probes = batch.iter().map(async |&version| holds(base, version, arch).await.then_some(version));
+            if let Some(found) = join_all(probes).await.into_iter().flatten().next() {
+                return Some(found);
+            }
+        }
+        None
+    };
+    timeout(SEARCH_DEADLINE, search).await.ok().flatten()
 }
 
 async fn sum_of(base: &str, version: Version, arch: Arch) -> Result<String, RemoteError> {

@@ -3,10 +3,7 @@
 
 use super::Found;
 use crate::{
-    backups::{
-        Backups,
-        temporary_etcd::{Lifeless, candidates},
-    },
+    backups::{Backups, temporary_etcd::Lifeless},
     error::{CoreError, chain},
     jobs::Jobs,
     permit::{Act, Permit},
@@ -176,14 +173,11 @@ impl Backups {
     /// The release that wrote the snapshot, for a host; where nobody knows which that was, the newest that can be had.
     async fn programs_for(&self, snapshot: &Snapshot, arch: Arch) -> Result<Programs, String> {
         let (base, cache) = (&self.config.etcd_download_url, self.config.release_cache());
-        let mut problem = String::new();
-        for version in candidates(snapshot.version) {
-            match releases::fetch_release(base, version, arch, &cache, &mut |_| {}).await {
-                Ok(release) => return Ok(Programs { version, release }),
-                Err(error) => problem = format!("cannot download etcd {version} to the console: {error}"),
-            }
+        let version = self.release_for(snapshot.version, arch).await;
+        match releases::fetch_release(base, version, arch, &cache, &mut |_| {}).await {
+            Ok(release) => Ok(Programs { version, release }),
+            Err(error) => Err(format!("cannot download etcd {version} to the console: {error}")),
         }
-        Err(problem)
     }
 
     async fn left_on_hosts(&self) -> Result<BTreeMap<HostId, Vec<DrillId>>, CoreError> {

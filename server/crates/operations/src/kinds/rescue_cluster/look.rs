@@ -20,7 +20,7 @@ use quorate_domain::{
     snapshots::{
         MembershipDifference, Presence, RescueWay, Snapshot, Survivor, Survivors, WayOut, comes_back, rank, ways_out,
     },
-    version::{Arch, OFFERED, Version},
+    version::{Arch, Version},
     wide::Wide,
 };
 use quorate_remote::{Command, beside, releases};
@@ -31,8 +31,6 @@ use std::{
 use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(15);
-/// A source that takes longer counts as one that does not hold the version.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// What is left.
 pub(super) struct Left {
@@ -272,15 +270,8 @@ fn parse(text: &str) -> Seen {
 /// The newest patch of the line of `version` that the console can bring from `base`; none if only what is installed is at hand.
 pub(super) async fn newest_patch(base: &str, version: Version, arch: Arch) -> Option<Release> {
     let base = base.trim_end_matches('/').to_owned();
-    let same = |other: &Version| (other.major, other.minor) == (version.major, version.minor) && *other >= version;
-    let mut wanted: Vec<Version> = OFFERED.into_iter().chain([version]).filter(same).collect();
-    wanted.sort_unstable();
-    wanted.dedup();
-    let held = join_all(wanted.iter().map(async |version| {
-        let holds = timeout(PATIENCE, releases::holds(&base, *version, arch)).await.unwrap_or(false);
-        holds.then_some(*version)
-    }));
-    let version = held.await.into_iter().flatten().max()?;
+    let newer = version.line_releases().into_iter().filter(|other| *other > version);
+    let version = releases::newest_held(&base, &newer.chain([version]).collect::<Vec<_>>(), arch).await?;
     let (sha256, _) = releases::fetch_digest(&base, version, arch).await.ok()?;
     Some(Release { version, arch, sha256, base_url: base })
 }
