@@ -18,6 +18,7 @@ pub mod findings;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixtures;
 pub mod fleet;
+pub mod history;
 pub mod host;
 pub mod host_ca;
 pub mod host_history;
