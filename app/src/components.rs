@@ -33,7 +33,6 @@ pub(crate) mod reauth;
 pub(crate) mod search;
 pub(crate) mod shell;
 pub(crate) mod shortcuts;
-pub(crate) mod spark;
 pub(crate) mod steps;
 pub(crate) mod sure;
 pub(crate) mod table;

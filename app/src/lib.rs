@@ -93,6 +93,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/clusters/:id/settings") view=Page::Changes(C::Settings) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/config") view=Page::Upkeep(U::ClusterConfig) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/security") view=Page::Upkeep(U::ClusterSecurity) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/metrics") view=Page::Upkeep(U::ClusterMetrics) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/logs") view=Page::Upkeep(U::ClusterLogs) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/keys") view=Page::Keys(K::Browser) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/copy-keys") view=Page::Keys(K::Copy) ssr=SsrMode::Async/>

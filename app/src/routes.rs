@@ -55,6 +55,11 @@ pub(crate) fn cluster(id: &ClusterId) -> String {
     format!("/clusters/{id}")
 }
 
+/// Metric history of a cluster.
+pub(crate) fn cluster_metrics(id: &ClusterId) -> String {
+    format!("/clusters/{id}/metrics")
+}
+
 /// Configuration of a cluster.
 pub(crate) fn cluster_config(id: &ClusterId) -> String {
     format!("/clusters/{id}/config")

@@ -14,6 +14,7 @@ mod credentials;
 mod drills;
 mod etcd_users;
 mod fleet;
+mod history;
 mod host_cas;
 mod hosts;
 pub mod idempotency;
@@ -109,6 +110,7 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(connection::set_cluster_connection))
         .routes(routes!(connection::set_member_host))
         .routes(routes!(fleet::get_cluster_trend))
+        .routes(routes!(history::get_cluster_metrics))
         .routes(routes!(fleet::set_cluster_labels))
         .routes(routes!(fleet::set_cluster_maintenance, fleet::end_cluster_maintenance))
         .routes(routes!(fleet::list_filters, fleet::save_filter, fleet::delete_filter))

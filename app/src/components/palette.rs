@@ -102,6 +102,7 @@ fn pages(rights: &Rights) -> Vec<Place> {
 fn of_cluster(rights: &Rights, id: &ClusterId, name: &str) -> Vec<Place> {
     let scope = Scope::Cluster(id.clone());
     let all = [
+        (Action::ViewClusters, "metrics", "Page", routes::cluster_metrics(id)),
         (Action::ViewKeys, "keys", "Page", routes::cluster_keys(id)),
         (Action::ViewKeys, "leases", "Page", routes::cluster_leases(id)),
         (Action::ViewSnapshots, "backups", "Page", routes::cluster_backups(id)),

@@ -9,16 +9,17 @@ mod config;
 mod connection;
 mod logs;
 mod members;
+mod metrics;
 mod no_quorum;
 mod notes;
 mod patroni;
 mod security;
-mod trends;
 mod two_persons;
 
 pub(crate) use backups::Backups;
 pub(crate) use config::Config;
 pub(crate) use logs::Logs;
+pub(crate) use metrics::Metrics;
 pub(crate) use security::Security;
 
 use crate::{
@@ -54,7 +55,6 @@ use quorate_domain::{
     host_task::HostTask,
     live::LiveMessage,
     operation::OperationKind,
-    trend::Trend,
 };
 
 /// Events kept on the page.
@@ -69,9 +69,9 @@ pub(crate) fn Overview() -> AnyView {
     let id = path_id();
     let data = Data::keyed(id, |id| async move {
         let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
-        Ok((rpc::clusters::cluster(id.clone()).await?, rpc::fleet::cluster_trend(id).await?))
+        rpc::clusters::cluster(id).await
     });
-    load(data, |(page, trend)| overview(page, &trend))
+    load(data, overview)
 }
 
 /// The cluster's operations.
@@ -126,7 +126,7 @@ pub(super) fn gone() -> AnyView {
     problem_page(&no_such("cluster").0)
 }
 
-fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
+fn overview(page: ClusterPage) -> AnyView {
     let id = page.view.id.clone();
     let (events, tasks) = (RwSignal::new(page.events.clone()), RwSignal::new(page.tasks.clone()));
     let Some(view) = seeded(page) else { return gone() };
@@ -190,7 +190,6 @@ fn overview(page: ClusterPage, trend: &Trend) -> AnyView {
         </section>
         {change::dialog(view.clone(), chosen)}
         {capabilities::panel(view.clone())}
-        {trends::panel(id.clone(), trend)}
         {patroni::panel(id.clone())}
         <div class="columns">
             <section class="panel" aria-label="Timeline">
@@ -309,6 +308,7 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
         {alarm(routes::cluster_backups(&id), path, alarms)}
         <nav aria-label="Cluster"><ul class="tabs">
             {tab(routes::cluster(&id), "Overview")}
+            {tab(routes::cluster_metrics(&id), "Metrics")}
             {may(Action::ViewKeys).then(|| tab(routes::cluster_keys(&id), "Keys"))}
             {may(Action::ViewKeys).then(|| tab(routes::cluster_leases(&id), "Leases"))}
             {tab(routes::cluster_backups(&id), "Backups")}

@@ -72,6 +72,7 @@ fn table() -> Vec<Row> {
         row("list_cluster_capabilities", M::GET, "/clusters/c-none/capabilities", R::Viewer, None),
         row("set_cluster_connection", M::PUT, "/clusters/c-none/connection", R::Admin, Some(json!({}))),
         row("set_member_host", M::PUT, "/clusters/c-none/members/m1/host", R::Admin, Some(json!({"host": null}))),
+        row("get_cluster_metrics", M::GET, "/clusters/c-none/metrics", R::Viewer, None),
         row("get_cluster_trend", M::GET, "/clusters/c-none/trend", R::Viewer, None),
         row("set_cluster_labels", M::PUT, "/clusters/c-none/labels", R::Operator, Some(json!(["env=prod"]))),
         row(

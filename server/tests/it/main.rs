@@ -10,6 +10,7 @@ mod command_line;
 #[cfg(test)] // clippy allows `unwrap` in test modules only
 mod compatibility;
 mod fleet;
+mod history;
 mod hosts;
 mod keys;
 mod lab;

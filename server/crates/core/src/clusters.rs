@@ -96,13 +96,6 @@ impl Clusters {
         Ok(self.store.cluster_events(&id, before, limit.clamp(1, EVENTS_MAX)).await?)
     }
 
-    pub(crate) async fn watch_all_clusters(&self) -> Result<(), CoreError> {
-        for record in self.store.clusters().await? {
-            self.watch_cluster(record)?;
-        }
-        Ok(())
-    }
-
     pub(crate) fn watch_cluster(&self, record: ClusterRecord) -> Result<(), CoreError> {
         self.live()?.add(record.clone());
         self.look_at_units_soon(&record);

@@ -1,5 +1,6 @@
 //! `Console` wires the areas together and starts and stops them. No area depends on it.
 
+mod fleet;
 mod metrics;
 mod restored;
 
@@ -16,6 +17,7 @@ use crate::{
     config::Config,
     context::{Context, OpenedSnapshots},
     error::CoreError,
+    history::History,
     hosts::Hosts,
     jobs::Jobs,
     keys::{Keys, Opened},
@@ -41,6 +43,8 @@ pub struct Console {
     pub hosts: Hosts,
     /// Clusters and their status.
     pub clusters: Clusters,
+    /// Metric history.
+    pub history: History,
     /// CAs and certificates.
     pub pki: Pki,
     /// Snapshots, backup storage, drills and console backups.
@@ -73,12 +77,13 @@ impl Console {
         let auth = Auth::new(&context, (&audit, &opened_ids));
         let hosts = Hosts::new(&context, (&audit,));
         let clusters = Clusters::new(&context, (&hosts,));
+        let history = History::new(&context, (&clusters,));
         let pki = Pki::new(&context, (&auth, &hosts, &clusters));
         let backups = Backups::new(&context, (&audit, &hosts, &clusters));
         let keys = Keys::new(&context, (&audit, &auth, &clusters, &backups, &opened, &budget));
         let operations = Operations::new(&context, (&audit, &auth, &hosts, &clusters, &pki, &backups, &keys));
         let (jobs, standing) = (Jobs::new(context.clone()), Arc::default());
-        Self { audit, auth, hosts, clusters, pki, backups, keys, operations, jobs, standing, context }
+        Self { audit, auth, hosts, clusters, history, pki, backups, keys, operations, jobs, standing, context }
     }
 
     /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Once per process.
@@ -125,6 +130,7 @@ impl Console {
         self.auth.start_session_expiry_job(jobs);
         self.clusters.start_unit_state_job(jobs);
         self.clusters.start_maintenance_expiry_job(jobs);
+        self.history.start_history_jobs(jobs);
         self.backups.start_snapshot_schedule_job(jobs);
         self.backups.start_revision_mark_job(jobs);
         self.backups.start_drill_job(jobs);
@@ -151,6 +157,7 @@ impl Console {
         self.keys.close_keys().await;
         self.backups.end_throwaways().await;
         live.close().await;
+        self.history.close().await;
         pool.close().await;
     }
 

@@ -13,6 +13,7 @@ pub mod config;
 pub mod console;
 pub mod context;
 pub mod error;
+pub mod history;
 pub mod hosts;
 mod jobs;
 pub mod keys;

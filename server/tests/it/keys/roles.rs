@@ -83,6 +83,7 @@ async fn a_cluster_that_is_not_seen_is_nowhere() {
         here("/status"),
         here("/members"),
         here("/trend"),
+        here("/metrics"),
         here("/events"),
         here("/patroni"),
         here("/configurations"),
