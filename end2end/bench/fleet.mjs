@@ -1,6 +1,6 @@
 // fleet: many clusters and many browsers. All entries share the members of one real cluster; each has a poller and clients of its own, so
 // the console works as for as many members. What it takes when nobody looks, how fast the page of all clusters comes with every browser's
-// stream open, and that nothing piles up when all members fall silent.
+// stream open, and that nothing piles up when all members fall silent. A second console then shows how it scales to a large fleet.
 
 import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { Agent, get, request } from "node:http";
@@ -10,6 +10,10 @@ import { Api, addUser, createToken, newPassword, sessionCookie, startConsole, un
 import { examples, startEtcd } from "../lib/etcd.mjs";
 
 const CLUSTERS = Number(process.env.CLUSTERS ?? 200), BROWSERS = Number(process.env.BROWSERS ?? 50), MEMBERS = 3;
+/** The size of the large fleet, and the browsers that have it open. */
+const LARGE = Number(process.env.LARGE ?? 2000), LARGE_BROWSERS = 5;
+/** The goals for CPU and memory are set for 200 clusters and grow linearly. */
+const SCALE = Math.max(1, CLUSTERS / 200), PAGE_GOAL = SCALE > 1 ? 100 : 50;
 /** Each browser loads the page this often. */
 const EVERY = 5000;
 /** So often something is changed to see when browsers hear of it. */
@@ -193,25 +197,65 @@ async function load(url, cookie, seconds) {
 }
 
 const etcd = await startEtcd({ size: MEMBERS, flags: ["--unsafe-no-fsync"] });
-const dataDir = mkdtempSync(`${tmpdir()}/quorate-bench-`);
 const login = { name: "bench", password: newPassword() };
-addUser(dataDir, login.name, "admin", login.password);
-const token = createToken(dataDir, "bench", "admin");
-await examples(PROFILE)("many_clusters", dataDir, CLUSTERS, ...etcd.members.map(({ client }) => client));
-const server = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore" });
-const { pid } = server.child;
-const api = new Api(server.url, token);
-const all = (what, holds) => until(what, 120, async () => (await api.list("/clusters")).filter(holds).length === CLUSTERS, 500);
 const well = (view) => view.leader && view.tolerance.healthy === MEMBERS;
-let rows;
-try {
-  await all("all clusters healthy", well);
-  await pause(15_000); // idle means: nobody asked for a while
-  const idle = await share(pid, SECONDS);
-  const idleMemory = rss(pid);
 
+/** Runs `measure` on an idle console with so many healthy clusters. */
+async function withFleet(clusters, measure) {
+  const dataDir = mkdtempSync(`${tmpdir()}/quorate-bench-`);
+  addUser(dataDir, login.name, "admin", login.password);
+  const token = createToken(dataDir, "bench", "admin");
+  const seeded = await examples(PROFILE)("many_clusters", dataDir, clusters, Date.now(), ...etcd.members.map(({ client }) => client));
+  const begun = performance.now();
+  const server = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore" });
+  const { pid } = server.child;
+  const api = new Api(server.url, token);
+  const all = (what, holds) => until(what, 120, async () => (await api.list("/clusters")).filter(holds).length === clusters, 500);
+  try {
+    await all("all clusters healthy", well);
+    const startup = (performance.now() - begun) / 1000;
+    // Metrics are read once a minute, and twice in the first one.
+    await pause(2500 * SECONDS);
+    const idle = await share(pid, 2 * SECONDS);
+    return await measure({ server, pid, api, all, seeded, startup, idle, idleMemory: rss(pid) });
+  } finally {
+    // One that is stopped ends only once it goes on.
+    for (const { pid } of etcd.members) process.kill(pid, "SIGCONT");
+    await server.stop();
+    rmSync(dataDir, { recursive: true, force: true });
+  }
+}
+
+async function historyRows(url, cookie, { charted, history_bytes }) {
+  const times = [];
+  for (let n = 0; n < 40; n += 1) times.push(await page(`${url}/clusters/${charted}/metrics?range=30d`, cookie));
+  return [
+    { name: "30-day chart page p95", unit: "ms", value: quantile(times, 0.95), goal: 100, samples: times.length },
+    { name: "history of one cluster", unit: "MB", value: history_bytes / 1e6, goal: 2 },
+  ];
+}
+
+/** CPU and memory are compared with those of the smaller fleet, whose rows are given. */
+async function largeFleet({ server, startup, idle, idleMemory }, [cpu, memory]) {
+  const cookie = await sessionCookie(server.url, login.name, login.password);
+  const streams = [];
+  for (let n = 0; n < LARGE_BROWSERS; n += 1) streams.push(await stream(server.url, cookie, { bytes: 0 }, { word: "" }));
+  await pause(5000);
+  const times = await load(server.url, cookie, SECONDS);
+  streams.forEach((end) => end());
+  const linear = ({ value }) => ({ baseline_name: `${CLUSTERS} clusters`, baseline: value, ratio_goal: LARGE / CLUSTERS });
+  return [
+    { name: `start until all are healthy, ${LARGE} clusters`, unit: "s", value: startup },
+    { name: `idle CPU, ${LARGE} clusters`, unit: "% core", value: idle, ...linear(cpu) },
+    { name: `idle memory, ${LARGE} clusters`, unit: "MB", value: idleMemory, ...linear(memory) },
+    { name: `page p95, ${LARGE} clusters`, unit: "ms", value: quantile(times, 0.95), goal: 100, samples: times.length },
+  ];
+}
+
+async function fleet({ server, pid, api, all, seeded, idle, idleMemory }) {
   const cookie = await sessionCookie(server.url, login.name, login.password);
   await page(`${server.url}/`, cookie);
+  const history = await historyRows(server.url, cookie, seeded);
   const [counted, heard] = [{ bytes: 0 }, { word: "" }];
   const streams = [];
   for (let n = 0; n < BROWSERS; n += 1) streams.push(await stream(server.url, cookie, counted, heard));
@@ -240,31 +284,34 @@ try {
   streams.forEach((end) => end());
   const logins = await loginsUnderGuesses(server.url, login, 15);
   const many = `${CLUSTERS} clusters`;
-  rows = [
-    { name: `idle CPU, ${many}`, unit: "% core", value: idle, goal: 10 },
-    { name: `idle memory, ${many}`, unit: "MB", value: idleMemory, goal: 200 },
-    { name: `page p95, ${BROWSERS} browsers`, unit: "ms", value: quantile(times, 0.95), goal: 50, samples: times.length },
+  return [
+    { name: `idle CPU, ${many}`, unit: "% core", value: idle, goal: 10 * SCALE },
+    { name: `idle memory, ${many}`, unit: "MB", value: idleMemory, goal: 200 * SCALE },
+    ...history,
+    { name: `page p95, ${BROWSERS} browsers`, unit: "ms", value: quantile(times, 0.95), goal: PAGE_GOAL, samples: times.length },
     { name: "page median", unit: "ms", value: median(times), samples: times.length },
     { name: `event delivery p95, ${BROWSERS} browsers`, unit: "ms", value: quantile(late, 0.95), goal: 1000, samples: late.length },
     { name: `leader change p95, ${BROWSERS} browsers`, unit: "ms", value: quantile(led, 0.95), goal: 1000, samples: led.length },
-    { name: `CPU, ${BROWSERS} browsers`, unit: "% core", value: watched, goal: 50 },
-    { name: "memory with browsers", unit: "MB", value: watchedMemory, goal: 200 },
-    { name: "event traffic, all browsers", unit: "MB/s", value: told, goal: 1 },
+    { name: `CPU, ${BROWSERS} browsers`, unit: "% core", value: watched, goal: 50 * SCALE },
+    { name: "memory with browsers", unit: "MB", value: watchedMemory, goal: 200 * SCALE },
+    { name: "event traffic, all browsers", unit: "MB/s", value: told, goal: SCALE },
     ...logins,
-    { name: "unresponsive: page p95", unit: "ms", value: quantile(silentTimes, 0.95), goal: 50, samples: silentTimes.length },
+    { name: "unresponsive: page p95", unit: "ms", value: quantile(silentTimes, 0.95), goal: PAGE_GOAL, samples: silentTimes.length },
     { name: "unresponsive: CPU", unit: "% core", value: silent },
-    { name: "unresponsive: memory", unit: "MB", value: silentMemory, goal: 200 },
+    { name: "unresponsive: memory", unit: "MB", value: silentMemory, goal: 200 * SCALE },
     { name: "unresponsive: memory growth", unit: "MB", value: Math.max(0, silentMemory - before), goal: 20 },
     { name: "unresponsive: file descriptors per member", unit: "", value: left / (CLUSTERS * MEMBERS), goal: 3 },
     { name: "unresponsive: file descriptor growth", unit: "", value: Math.max(0, left - opened), goal: 100 },
     { name: "unresponsive: recovery time", unit: "s", value: recovery, goal: 10 },
   ];
+}
+
+const rows = [];
+try {
+  rows.push(...await withFleet(CLUSTERS, fleet));
+  if (LARGE > CLUSTERS) rows.push(...await withFleet(LARGE, (running) => largeFleet(running, rows)));
 } finally {
-  // One that is stopped ends only once it goes on.
-  for (const { pid } of etcd.members) process.kill(pid, "SIGCONT");
-  await server.stop();
   await etcd.stop();
-  rmSync(dataDir, { recursive: true, force: true });
 }
 report("fleet", rows);
 process.exit();

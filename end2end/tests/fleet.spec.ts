@@ -1,5 +1,5 @@
 // Journey: a cluster is labelled, found by a filter that is kept and is a link, put under maintenance, which keeps others off and silences
-// alarms, and drawn over the last hour.
+// alarms.
 import { expect, refusal, test } from "./fixtures";
 import { live, logIn, open, shotsWideAndNarrow } from "./steps";
 import { labAsync } from "../lib/lab.mjs";
@@ -71,7 +71,7 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
     await open(page, "/");
     await live(page);
     const silenced = page.getByRole("region", { name: "Silenced by a maintenance window" });
-    await expect(silenced).toContainText("At risk: 2 of 3 voters", { timeout: 20_000 });
+    await expect(silenced).toContainText("Member down", { timeout: 20_000 });
     await expect(page.getByRole("region", { name: "Needs attention" })).toHaveCount(0);
     await expect(row).toContainText("Silenced: At risk");
     await expect(row).toContainText(/maintenance, \d+ (h|min) left/);
@@ -84,27 +84,4 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
   await page.getByRole("button", { name: "End maintenance…" }).click();
   await page.getByRole("dialog", { name: "End the maintenance window?" }).getByRole("button", { name: "End maintenance" }).click();
   await expect(page.getByText(/Under maintenance by/)).toHaveCount(0);
-});
-
-test("the last hour is drawn and said in words @soak", async ({ page, console: server, cluster }) => {
-  await logIn(page, server.logins.viewer);
-  await open(page, `/clusters/${cluster.id}`);
-  await live(page);
-  const panel = page.getByRole("region", { name: "Last hour" });
-  // It takes two steps of half a minute, and the page reads them again as often. Commits are drawn only where there are some.
-  await expect(panel.getByRole("img", { name: /^Database, last hour: .* now, / })).toBeVisible({ timeout: 90_000 });
-  // Members are asked for latencies as rarely, and one answer says nothing without the one before.
-  await expect(panel.getByRole("img", { name: /^Peer RTT p99, last hour: \d+\.\d ms now, / })).toBeVisible({ timeout: 120_000 });
-  await shotsWideAndNarrow(page, "cluster-last-hour");
-  await expect(page.getByRole("button", { name: "Actions", exact: true })).toHaveCount(0);
-  const metrics = () => fetch(`${server.url}/metrics`).then((answer) => answer.text());
-  const told = new RegExp(`^quorate_cluster_peer_rtt_p99_seconds\\{cluster="${cluster.name}"\\} \\d`, "m");
-  await expect.poll(metrics, { timeout: 60_000 }).toMatch(told);
-
-  // Among all clusters a step is two minutes, so that the second one may be yet to come.
-  const row = page.getByRole("row", { name: new RegExp(`^${cluster.name}`) });
-  await expect(async () => {
-    await open(page, "/");
-    await expect(row.getByRole("img", { name: /^Database, last hour: / })).toBeVisible({ timeout: 5_000 });
-  }).toPass({ timeout: 130_000 });
 });

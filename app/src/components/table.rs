@@ -62,7 +62,7 @@ impl Row {
 }
 
 /// A column and whether it goes down.
-type Sort = Option<(usize, bool)>;
+pub(crate) type Sort = Option<(usize, bool)>;
 
 /// The keys of the rows to show, in order. Rows that compare equal keep the order they were given in.
 fn arrange(rows: &[Row], sort: Sort, filter: &str) -> Vec<String> {
@@ -107,7 +107,8 @@ fn next_sort(sort: Sort, column: usize) -> Sort {
     }
 }
 
-/// The table. `on_action` hears (row key, action id); rows that are in none of `groups` are not shown.
+/// The table. `on_action` hears (row key, action id); rows that are in none of `groups` are not shown. A paged table gets
+/// its `sort` from the page, which must sort the other pages too.
 #[component]
 pub(crate) fn DataTable(
     caption: &'static str,
@@ -116,8 +117,9 @@ pub(crate) fn DataTable(
     #[prop(optional)] filter: bool,
     #[prop(optional, into)] groups: Signal<Option<Groups>>,
     #[prop(optional)] on_action: Option<Callback<(String, &'static str)>>,
+    #[prop(optional)] sort: Option<RwSignal<Sort>>,
 ) -> AnyView {
-    let sort = RwSignal::new(None::<(usize, bool)>);
+    let sort = sort.unwrap_or_default();
     let wanted = RwSignal::new(String::new());
     let keys = memo(move || grouped(rows.with(|rows| arrange(rows, sort.get(), &wanted.read())), groups.get()));
     let heads = columns.iter().enumerate().map(|(i, column)| head(i, *column, sort)).collect_view();

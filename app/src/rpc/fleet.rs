@@ -1,4 +1,4 @@
-//! Many clusters: their page in one answer, labels, maintenance, trends, saved filters.
+//! The cluster list, labels, maintenance windows, metric history and saved filters.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -6,54 +6,73 @@ use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::{
-    ClusterId, HostId, cluster::ClusterView, fleet::SavedFilter, snapshots::BackupHealth, trend::Trend,
+    ClusterId,
+    cluster::ClusterView,
+    fleet::SavedFilter,
+    history::{MetricMark, MetricRange},
+    snapshots::BackupHealth,
 };
 #[cfg(feature = "ssr")]
 use quorate_domain::{Timestamp, fleet::NewMaintenance};
 use serde::{Deserialize, Serialize};
 
-/// Seconds of a step on a cluster's page: as often as latencies are asked for.
-#[cfg(feature = "ssr")]
-const STEP: u32 = 30;
+/// Clusters on one page of the list.
+pub(crate) const PAGE_SIZE: usize = 50;
 
-/// The page of all clusters.
+/// One page of the cluster list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FleetPage {
-    /// The views from memory.
+    /// The clusters, in order.
     pub(crate) views: Vec<ClusterView>,
-    /// How their backups stand.
+    /// Their backup status.
     pub(crate) backups: Vec<(ClusterId, BackupHealth)>,
-    /// The names of hosts, for the filter.
-    pub(crate) hosts: Vec<(HostId, String)>,
-    /// The user's filters.
-    pub(crate) filters: Vec<SavedFilter>,
+    /// The page number, from 1.
+    pub(crate) page: usize,
+    /// The number of clusters that match the filter.
+    pub(crate) matching: usize,
+    /// The number of clusters that the user sees.
+    pub(crate) total: usize,
 }
 
-/// All clusters, with what their page shows beside them.
-#[server(prefix = "/rpc", endpoint = "whole_fleet", protocol = Wire)]
-pub(crate) async fn whole_fleet() -> Result<FleetPage, AppError> {
+/// One page of the clusters that match a filter. `sort` is a column and whether it descends.
+#[server(prefix = "/rpc", endpoint = "fleet_page", protocol = Wire)]
+pub(crate) async fn fleet_page(
+    filter: String,
+    sort: Option<(usize, bool)>,
+    page: usize,
+) -> Result<FleetPage, AppError> {
     let (console, clusters) = permitted::<act::ViewClusters>().await?;
     let (_, snapshots) = permitted::<act::ViewSnapshots>().await?;
-    let (_, hosts) = permitted::<act::ViewHosts>().await?;
-    let (views, backups) =
-        (console.clusters.fleet(&clusters).await?, console.backups.backup_healths(&snapshots).await?);
-    let (hosts, filters) =
-        (console.clusters.host_names(&hosts).await?, console.clusters.saved_filters(&clusters).await?);
-    Ok(FleetPage { views, backups, hosts, filters })
+    let (views, total) = console.clusters.matching(&clusters, &filter).await?;
+    let mut backups: std::collections::HashMap<_, _> = console.fleet_backups(&snapshots).await?.into_iter().collect();
+    let matching = views.len();
+    let (page, views) = crate::pages::fleet::select_page(views, &backups, sort, page, console.now());
+    let backups = views.iter().filter_map(|view| backups.remove_entry(&view.id)).collect();
+    Ok(FleetPage { views, backups, page, matching, total })
 }
 
-/// The last hour of all clusters.
-#[server(prefix = "/rpc", endpoint = "trends", protocol = Wire)]
-pub(crate) async fn trends() -> Result<Vec<(ClusterId, Trend)>, AppError> {
+/// The user's saved filters.
+#[server(prefix = "/rpc", endpoint = "saved_filters", protocol = Wire)]
+pub(crate) async fn saved_filters() -> Result<Vec<SavedFilter>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
-    Ok(console.clusters.trends(&permit).await?)
+    Ok(console.clusters.saved_filters(&permit).await?)
 }
 
-/// The last hour of one cluster.
-#[server(prefix = "/rpc", endpoint = "cluster_trend", protocol = Wire)]
-pub(crate) async fn cluster_trend(id: ClusterId) -> Result<Trend, AppError> {
+/// The content of the Metrics tab.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Charts {
+    /// The `MetricHistory` as JSON, which only `public/charts.js` reads.
+    pub(crate) json: String,
+    /// Its elections and operations.
+    pub(crate) marks: Vec<MetricMark>,
+}
+
+/// The metric history of a cluster.
+#[server(prefix = "/rpc", endpoint = "charts", protocol = Wire)]
+pub(crate) async fn charts(id: ClusterId, range: MetricRange) -> Result<Charts, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
-    Ok(console.clusters.trend(&permit, STEP).await?)
+    let history = console.history.metrics(&permit, range).await?;
+    Ok(Charts { json: serde_json::to_string(&history).unwrap_or_default(), marks: history.marks })
 }
 
 /// Replaces a cluster's labels.

@@ -33,7 +33,7 @@ fn step() -> u32 {
 
 /// Get cluster metrics for the last hour
 ///
-/// The metrics are kept in memory. Latencies are collected only while the cluster is being viewed.
+/// The metrics are kept in memory. For longer ranges and single members, use `GET /api/v1/clusters/{id}/metrics`.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/trend", tag = "clusters", params(("id" = ClusterId, Path), TrendQuery),
     responses((status = 200, body = Trend)))]
 pub async fn get_cluster_trend(

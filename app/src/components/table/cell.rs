@@ -4,13 +4,12 @@ use crate::components::{
     badge::{Tone, badge},
     copy::copy_id,
     icon::Icon,
-    spark::Spark,
     time,
 };
 use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
-use std::{cmp::Ordering, sync::Arc};
+use std::cmp::Ordering;
 
 /// A button in a row.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,8 +37,6 @@ pub(crate) enum Cell {
     LinkNote { href: String, text: String, note: String },
     /// A place of this site with words below it and what people noted about it: a state, and labels.
     Noted { href: String, text: String, note: String, state: Option<String>, labels: Vec<String> },
-    /// Small charts.
-    Sparks(Arc<[Spark]>),
     /// An id, copied by a press.
     Id(String),
     /// A number as shown and as sorted.
@@ -77,7 +74,7 @@ impl Cell {
     /// What a filter looks at.
     pub(crate) fn search_text(&self) -> String {
         match self {
-            Self::Empty | Self::Actions(_) | Self::Sparks(_) => String::new(),
+            Self::Empty | Self::Actions(_) => String::new(),
             Self::Text(t) | Self::Muted(t) | Self::Mono(t) | Self::Id(t) => t.clone(),
             Self::Leader(t) => format!("{t} leader"),
             Self::Link { text, .. }
@@ -130,9 +127,6 @@ impl Cell {
                 view! { <a href=href>{text}</a> <span class="cell-note">{note}</span> }.boxed()
             }
             Self::Noted { href, text, note, state, labels } => noted(href, text, note, state, labels),
-            Self::Sparks(sparks) => {
-                view! { <span class="sparks">{sparks.iter().map(Spark::view).collect_view()}</span> }.boxed()
-            }
             Self::Id(id) => copy_id(id),
             Self::Badge { tone, text } => badge(tone, text),
             Self::Age(at) => time::age(at),

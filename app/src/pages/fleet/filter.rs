@@ -19,20 +19,26 @@ use crate::{
 use leptos::{ev, prelude::*};
 use quorate_domain::fleet::SavedFilter;
 
-/// The page with a filter.
-fn place(query: &str) -> String {
-    if query.is_empty() { routes::FLEET.into() } else { format!("{}?q={}", routes::FLEET, routes::escape(query)) }
+/// The URL of one page of the filtered list.
+pub(super) fn place(query: &str, page: usize) -> String {
+    let (fleet, escaped) = (routes::FLEET, routes::escape(query));
+    match (query.is_empty(), page) {
+        (true, 1) => fleet.into(),
+        (true, _) => format!("{fleet}?page={page}"),
+        (false, 1) => format!("{fleet}?q={escaped}"),
+        (false, _) => format!("{fleet}?q={escaped}&page={page}"),
+    }
 }
 
 /// The field, the kept filters, and the dialog that keeps them.
 pub(super) fn bar(wanted: RwSignal<String>, filters: Vec<SavedFilter>) -> AnyView {
     let navigator = Navigator::get();
     let (filters, open) = (RwSignal::new(filters), RwSignal::new(false));
-    let settle = Callback::new(move |()| navigator.replace(place(wanted.get_untracked().trim())));
+    let settle = Callback::new(move |()| navigator.replace(place(wanted.get_untracked().trim(), 1)));
     let link = move |filter: &SavedFilter| {
         let query = filter.query.clone();
         let here = move || wanted.with(|wanted| *wanted == query).then_some("true");
-        view! { <li><a class="label" href=place(&filter.query) title=filter.query.clone() aria-current=here>{filter.name.clone()}</a></li> }
+        view! { <li><a class="label" href=place(&filter.query, 1) title=filter.query.clone() aria-current=here>{filter.name.clone()}</a></li> }
             .boxed()
     };
     let key = |filter: &SavedFilter| format!("{}\n{}", filter.name, filter.query);
@@ -78,7 +84,7 @@ fn content(wanted: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: 
         let press = Callback::new(move |()| delete(this.clone()));
         view! {
             <li>
-                <a href=place(&filter.query) on:click=move |_| open.set(false)>{filter.name.clone()}</a>
+                <a href=place(&filter.query, 1) on:click=move |_| open.set(false)>{filter.name.clone()}</a>
                 " "<code>{filter.query.clone()}</code>" "
                 <Button label=format!("Delete {}", filter.name) look=Look::Bare on_press=press/>
             </li>
@@ -114,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_filter_is_a_link() {
-        assert_eq!(place(""), "/");
-        assert_eq!(place("env=prod a&b"), "/?q=env%3Dprod%20a%26b");
+        assert_eq!(place("", 1), "/");
+        assert_eq!(place("env=prod a&b", 2), "/?q=env%3Dprod%20a%26b&page=2");
     }
 }

@@ -3,7 +3,6 @@
 use crate::{
     components::{
         badge::Tone,
-        spark::Spark,
         table::{Cell, Column, Row},
     },
     format, routes,
@@ -13,16 +12,14 @@ use quorate_domain::{
     cluster::{ClusterView, HealthLevel, HealthReason},
     fleet::Phase,
 };
-use std::sync::Arc;
 
-pub(super) const COLUMNS: [Column; 10] = [
+pub(super) const COLUMNS: [Column; 9] = [
     Column::text("Name"),
     Column::text("Health"),
     Column::text("Leader"),
     Column::text("Version"),
     Column::number("DB / quota"),
     Column::number("Revision"),
-    Column::plain("Last hour"),
     Column::text("Backup"),
     Column::text("Operation"),
     Column::number("Updated"),
@@ -85,13 +82,7 @@ fn name_cell(view: &ClusterView, now: Timestamp) -> Cell {
     Cell::Noted { href, text, note: String::new(), state, labels: view.notes.labels.clone() }
 }
 
-pub(super) fn row(
-    view: &ClusterView,
-    stale: Option<Timestamp>,
-    now: Timestamp,
-    backup: Cell,
-    drawn: Option<Arc<[Spark]>>,
-) -> Row {
+pub(super) fn row(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp, backup: Cell) -> Row {
     let operation = view
         .operation
         .as_ref()
@@ -105,7 +96,6 @@ pub(super) fn row(
             Cell::text_or_dash(versions(view)),
             db_cell(view),
             revision(view).map_or(Cell::Empty, Cell::count),
-            drawn.filter(|drawn| !drawn.is_empty()).map_or(Cell::Empty, Cell::Sparks),
             backup,
             operation,
             Cell::Age(view.taken_at),
@@ -126,6 +116,14 @@ mod tests {
         let Cell::Badge { tone, text } = health_cell(&view, Some(view.taken_at), NOW) else { panic!("a badge") };
         assert_eq!(tone, Tone::Quiet);
         assert!(text.starts_with("Stale since 2023-11-14"), "{text}");
+    }
+
+    #[test]
+    fn a_maintenance_window_does_not_silence_an_unfenced_host() {
+        let view =
+            ClusterView { unfenced: vec!["lab2".into()], notes: sample::notes(NOW), ..sample::view("rescued", 1, 1) };
+        let text = "Not fenced: lab2; 1 of 1 voters, can lose 0".to_owned();
+        assert_eq!(health_cell(&view, None, NOW), Cell::Badge { tone: Tone::Bad, text });
     }
 
     #[test]

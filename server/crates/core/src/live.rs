@@ -11,6 +11,7 @@ mod poller;
 mod recorder;
 #[cfg(test)]
 pub(crate) mod sample;
+mod sampler;
 mod scrape;
 mod told;
 mod trend;
@@ -28,6 +29,7 @@ use quorate_domain::{
     ClusterId, HostId, OperationId, Timestamp,
     cluster::{ClusterEvent, ClusterRecord, ClusterView, UnitState},
     fleet::ClusterNotes,
+    history::{Recent, Sample},
     live::LiveMessage,
     trend::Trend,
     wide::Wide,
@@ -37,6 +39,7 @@ use recorder::{Batch, Recorder};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -110,6 +113,18 @@ impl Live {
     /// Polls a cluster from now on; its first view ("not seen yet") is there when this returns. A cluster that is
     /// polled already starts anew from `record`, keeping its last view and its operation.
     pub fn add(&self, record: ClusterRecord) {
+        self.start(record, None, Duration::ZERO);
+    }
+
+    /// Polls the stored clusters at start-up. Their first connections are spread out, because thousands at once would time out.
+    pub fn add_all(&self, clusters: Vec<(ClusterRecord, ClusterNotes)>) {
+        let count = clusters.len();
+        for (index, (record, notes)) in clusters.into_iter().enumerate() {
+            self.start(record, Some(Inputs { notes, ..Inputs::default() }), pace::first_poll(index, count));
+        }
+    }
+
+    fn start(&self, record: ClusterRecord, inputs: Option<Inputs>, delay: Duration) {
         let id = record.id.clone();
         let mut clusters = self.clusters();
         let kept = clusters.remove(&id).map(|old| {
@@ -117,7 +132,7 @@ impl Live {
             Inputs { record: None, ..old.inputs.borrow().clone() }
         });
         self.inner.hub.open(&id);
-        let inputs = watch::Sender::new(kept.unwrap_or_default());
+        let inputs = watch::Sender::new(kept.or(inputs).unwrap_or_default());
         let (refresh, requests) = mpsc::unbounded_channel();
         let watched = Watched { refresh, stop: self.inner.stop.child_token(), inputs };
         let mut poller = Poller::new(
@@ -129,7 +144,7 @@ impl Live {
             watched.inputs.subscribe(),
         );
         poller.publish();
-        self.inner.tasks.spawn(poller.run(requests, watched.stop.clone()));
+        self.inner.tasks.spawn(poller.run(delay, requests, watched.stop.clone()));
         clusters.insert(id, watched);
     }
 
@@ -192,27 +207,29 @@ impl Live {
 
     /// The last hour of a cluster in steps of so many seconds (a multiple of ten); none when it is not polled.
     pub fn trend(&self, cluster: &ClusterId, step_seconds: u32) -> Option<Trend> {
-        let ring = self.inner.hub.ring(cluster)?;
-        let ring = ring.lock().unwrap_or_else(PoisonError::into_inner);
-        Some(ring.trend(step_seconds, self.inner.clock.now()))
+        Some(self.inner.hub.sampler(cluster)?.lock().ring.trend(step_seconds, self.inner.clock.now()))
     }
 
     /// How far a cluster's revision had come in the last hour, oldest first.
     pub fn revisions(&self, cluster: &ClusterId) -> Vec<(Timestamp, Wide)> {
-        let ring = self.inner.hub.ring(cluster);
-        ring.map_or_else(Vec::new, |ring| ring.lock().unwrap_or_else(PoisonError::into_inner).revisions())
+        self.inner.hub.sampler(cluster).map_or_else(Vec::new, |sampler| sampler.lock().ring.revisions())
     }
 
-    /// How long commits and messages to peers took, in microseconds, as far as that was asked within `millis`; see [`Trend`].
+    /// The latest commit and peer latencies in microseconds, unless they are older than `millis`; see [`Trend`].
     pub fn latencies(&self, cluster: &ClusterId, millis: i64) -> (Option<u32>, Option<u32>) {
-        let Some(ring) = self.inner.hub.ring(cluster) else { return (None, None) };
-        let ring = ring.lock().unwrap_or_else(PoisonError::into_inner);
-        ring.latencies(millis, self.inner.clock.now())
+        let now = self.inner.clock.now();
+        self.inner.hub.sampler(cluster).map_or((None, None), |sampler| sampler.lock().ring.latencies(millis, now))
     }
 
-    /// Somebody without a stream asks for numbers: latencies are gathered for two minutes as if somebody watched.
-    pub fn want_latencies(&self) {
-        self.inner.hub.want();
+    /// A summary of a cluster's latest samples.
+    pub fn recent(&self, cluster: &ClusterId) -> Recent {
+        let now = self.inner.clock.now();
+        self.inner.hub.sampler(cluster).map(|sampler| sampler.lock().recent(now)).unwrap_or_default()
+    }
+
+    /// Removes and returns the samples that were taken since the last call.
+    pub fn take_samples(&self, cluster: &ClusterId) -> Vec<Sample> {
+        self.inner.hub.sampler(cluster).map(|sampler| std::mem::take(&mut sampler.lock().unsaved)).unwrap_or_default()
     }
 
     /// The cluster of each unfinished operation.

@@ -1,15 +1,19 @@
-//! Registers many clusters that share real members, as a console with a large fleet has them: `many_clusters DATA_DIR COUNT URL..`.
-//! Invariant: rows as an adoption by endpoint leaves them, with labels and no hosts; the console that owns the directory is not
-//! running.
+//! Fills the data directory of a stopped console for the fleet benchmark: `many_clusters DATA_DIR COUNT NOW_MILLIS URL..`.
+//! The clusters share the same real members and have no hosts. The first one gets a full metric history.
 
 use quorate_domain::{
     ClusterId, Timestamp,
     cluster::{ClusterMemberRecord, ClusterRecord, Layout, Reach, Scheme},
+    history::Sample,
     version::Version,
     wide::Wide,
 };
-use quorate_store::{MasterKey, Store};
-use std::{env, error::Error, path::PathBuf};
+use quorate_store::{HISTORY_FILE, MasterKey, MetricStore, Store};
+use std::{
+    env,
+    error::Error,
+    path::{Path, PathBuf},
+};
 
 fn record(n: u32, urls: &[String]) -> ClusterRecord {
     let member = |(at, url): (usize, &String)| ClusterMemberRecord {
@@ -25,7 +29,7 @@ fn record(n: u32, urls: &[String]) -> ClusterRecord {
     id.iter_mut().zip(n.wrapping_mul(2_654_435_761).to_le_bytes().iter().cycle()).for_each(|(to, from)| *to = *from);
     ClusterRecord {
         id: ClusterId::from_random(id),
-        name: format!("cluster-{n:03}"),
+        name: format!("cluster-{n:04}"),
         scheme: Scheme::Http,
         reach: Reach::Direct,
         version: Version::new(3, 5, 16),
@@ -38,11 +42,38 @@ fn record(n: u32, urls: &[String]) -> ClusterRecord {
     }
 }
 
+/// Saves and prunes 31 days of samples hour by hour, and returns the size of the file.
+async fn fill_history(dir: &Path, cluster: &ClusterRecord, now: i64) -> Result<u64, Box<dyn Error>> {
+    let history = MetricStore::open(dir).await?;
+    for hour in (0..31 * 24).rev() {
+        let mut samples = Vec::new();
+        for minute in (hour * 60..(hour + 1) * 60).rev() {
+            for (member, number) in cluster.members.iter().zip(1..) {
+                let noise = (minute * 7919 * number % 1000) as f64;
+                let size = 1e9 - (minute % 10_000) as f64 * 65_536.0;
+                let [fsync, commit, rtt] = [2000.0, 4000.0, 500.0].map(|micros| (micros + noise) / 1e6);
+                let values =
+                    [size, size / 2.0, 2_147_483_648.0, noise / 7.0, fsync, commit, rtt, noise, size + noise * 4096.0];
+                samples.push(Sample {
+                    at: Timestamp(now - minute * 60_000),
+                    member: member.name.clone(),
+                    values: values.map(Some),
+                });
+            }
+        }
+        history.save(&cluster.id, &samples).await?;
+        history.prune(Timestamp(now - hour * 3_600_000)).await?;
+    }
+    history.close().await;
+    Ok(std::fs::metadata(dir.join(HISTORY_FILE))?.len())
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = env::args().skip(1);
-    let (Some(dir), Some(count)) = (arguments.next().map(PathBuf::from), arguments.next()) else {
-        return Err("many_clusters DATA_DIR COUNT URL.., such as: many_clusters data 200 http://127.0.0.1:2379".into());
+    let (Some(dir), Some(count), Some(now)) = (arguments.next().map(PathBuf::from), arguments.next(), arguments.next())
+    else {
+        return Err("usage: many_clusters DATA_DIR COUNT NOW_MILLIS URL..".into());
     };
     let (count, urls): (u32, Vec<String>) = (count.parse()?, arguments.collect());
     let store = Store::open(&dir, MasterKey::load_or_create(&dir, None)?).await?;
@@ -54,6 +85,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     tx.commit().await?;
     store.close().await;
-    println!("{{\"clusters\": {count}}}");
+    let first = record(0, &urls);
+    let bytes = fill_history(&dir, &first, now.parse()?).await?;
+    println!("{}", serde_json::json!({"charted": first.id, "history_bytes": bytes}));
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::{
     Result, Store, StoreError, Tx,
     cells::{self, Cells},
     drills, snapshots,
-    tx::{Db, Query},
+    tx::Db,
 };
 use quorate_domain::{
     ClusterId, HostId, UserId,
@@ -14,6 +14,7 @@ use quorate_domain::{
     snapshots::{Drill, Schedule, Snapshot},
 };
 use sqlx::sqlite::SqliteRow;
+use std::collections::BTreeMap;
 
 const READING: &str = "reading cluster metadata";
 const CHANGING: &str = "updating cluster metadata";
@@ -44,18 +45,21 @@ fn notes(row: &SqliteRow) -> Result<ClusterNotes> {
     })
 }
 
-fn select(id: &ClusterId) -> Query {
-    // Requests are only where the rule is, so that a row of notes is there.
-    sqlx::query(
-        "SELECT labels, maintenance, two_persons,
-             (SELECT count(*) FROM approvals WHERE cluster = n.cluster AND state = 'open') AS requests
-         FROM cluster_notes n WHERE cluster = ?",
-    )
-    .bind(id.as_str())
+// Requests are only where the rule is, so that a row of notes is there.
+macro_rules! select {
+    ($tail:literal) => {
+        sqlx::query(concat!(
+            "SELECT cluster, labels, maintenance, two_persons,
+                 (SELECT count(*) FROM approvals WHERE cluster = n.cluster AND state = 'open') AS requests
+             FROM cluster_notes n ",
+            $tail
+        ))
+    };
 }
 
 async fn notes_of(db: &mut impl Db, id: &ClusterId) -> Result<ClusterNotes> {
-    Ok(db.optional(select(id), READING).await?.as_ref().map(notes).transpose()?.unwrap_or_default())
+    let row = db.optional(select!("WHERE cluster = ?").bind(id.as_str()), READING).await?;
+    Ok(row.as_ref().map(notes).transpose()?.unwrap_or_default())
 }
 
 async fn filters(db: &mut impl Db, user: &UserId) -> Result<Vec<SavedFilter>> {
@@ -71,6 +75,15 @@ impl Store {
     /// The database failed.
     pub async fn notes_of(&self, id: &ClusterId) -> Result<ClusterNotes> {
         notes_of(&mut self.reader(), id).await
+    }
+
+    /// The notes of all clusters that have any.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn all_notes(&self) -> Result<BTreeMap<ClusterId, ClusterNotes>> {
+        let rows = self.reader().all(select!(""), READING).await?;
+        rows.iter().map(|row| Ok((row.parsed("cluster")?, notes(row)?))).collect()
     }
 
     /// The filters of a user, by name.

@@ -7,14 +7,12 @@ use crate::{
     permit::{Permit, act},
 };
 use quorate_domain::{
-    ClusterId, HostId, Problem, ProblemKind,
-    cluster::ClusterView,
+    ClusterId, Problem, ProblemKind,
+    cluster::{ClusterRecord, ClusterView},
     fleet::{ClusterNotes, Filter, SavedFilter, searched, tidy_labels},
     trend::Trend,
 };
-
-/// Steps of the trends of all clusters: two minutes, so that an hour is few points.
-const FLEET_STEP: u32 = 120;
+use std::{collections::BTreeMap, sync::Arc};
 
 impl Clusters {
     /// The clusters that a filter lets through, as last seen.
@@ -26,21 +24,35 @@ impl Clusters {
         permit: &Permit<act::ViewClusters>,
         filter: &str,
     ) -> Result<Vec<ClusterView>, CoreError> {
-        let mut views = self.fleet(permit).await?;
-        let filter = Filter::parse(filter);
-        if !filter.is_empty() {
-            let (hosts, now) = (self.store.host_names().await?, self.clock.now());
-            views.retain(|view| filter.matches(&view.notes.labels, &searched(view, now, &hosts)));
+        let mut views = Vec::new();
+        for view in self.matching(permit, filter).await?.0 {
+            views.push(self.without_ended_operation(&view).await);
         }
         Ok(views)
     }
 
-    /// The names of hosts, by which clusters are searched.
+    /// The clusters that match a filter, by name, and the number of all clusters that the permit's holder sees.
     ///
     /// # Errors
-    /// The storage failed.
-    pub async fn host_names(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<(HostId, String)>, CoreError> {
-        Ok(self.store.host_names().await?)
+    /// The console is not running, or the storage failed.
+    pub async fn matching(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+        filter: &str,
+    ) -> Result<(Vec<Arc<ClusterView>>, usize), CoreError> {
+        let mut views = self.live()?.views();
+        views.retain(|view| permit.actor().rights.sees(&view.id));
+        let (total, filter) = (views.len(), Filter::parse(filter));
+        if !filter.is_empty() {
+            let names: BTreeMap<_, _> = self.store.host_names().await?.into_iter().collect();
+            let now = self.clock.now();
+            views.retain(|view| {
+                let hosts = view.members.iter().filter_map(|member| names.get_key_value(member.host.as_ref()?));
+                let hosts: Vec<_> = hosts.map(|(id, name)| (id.clone(), name.clone())).collect();
+                filter.matches(&view.notes.labels, &searched(view, now, &hosts))
+            });
+        }
+        Ok((views, total))
     }
 
     /// Replaces the labels of the permit's cluster, and answers them as they are kept.
@@ -128,14 +140,16 @@ impl Clusters {
         trend.ok_or_else(|| CoreError::not_found("cluster", &id))
     }
 
-    /// The last hour of all clusters, in steps of two minutes.
-    ///
-    /// # Errors
-    /// The console is not running.
-    pub async fn trends(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<(ClusterId, Trend)>, CoreError> {
-        let live = self.live()?;
-        let of = |view: ClusterView| Some((live.trend(&view.id, FLEET_STEP)?, view.id));
-        Ok(self.fleet(permit).await?.into_iter().filter_map(of).map(|(trend, id)| (id, trend)).collect())
+    /// Starts polling the stored clusters. A query per cluster would exhaust the database connections in a large fleet.
+    pub(crate) async fn watch_all_clusters(&self) -> Result<(), CoreError> {
+        let mut notes = self.store.all_notes().await?;
+        let with_notes = |record: ClusterRecord| {
+            let notes = notes.remove(&record.id).unwrap_or_default();
+            (record, notes)
+        };
+        let clusters = self.store.clusters().await?.into_iter().map(with_notes).collect();
+        self.live()?.add_all(clusters);
+        Ok(())
     }
 
     pub(crate) fn show_notes(&self, id: &ClusterId, notes: ClusterNotes) {

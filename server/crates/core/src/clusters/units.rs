@@ -1,7 +1,7 @@
 //! Polls the state of the members' systemd units.
 
 use crate::{clusters::Clusters, jobs::Jobs};
-use futures::future::join_all;
+use futures::{StreamExt, future::join_all, stream};
 use quorate_domain::{
     ClusterId, HostId,
     cluster::{ClusterMemberRecord, ClusterRecord, UnitState},
@@ -12,12 +12,17 @@ use std::time::Duration;
 /// How often the units of all members are asked for.
 const UNITS_EVERY: Duration = Duration::from_secs(15);
 const UNIT_DEADLINE: Duration = Duration::from_secs(5);
+/// Limits the SSH commands and database queries that one run has under way.
+const CLUSTERS_AT_ONCE: usize = 64;
 
 impl Clusters {
     pub(crate) fn start_unit_state_job(&self, jobs: &Jobs) {
         jobs.every("unit_state", UNITS_EVERY, self, |service| async move {
-            let clusters = service.store.clusters().await?;
-            Ok(join_all(clusters.iter().map(|cluster| service.look_at_units(&cluster.id, units(cluster)))).await)
+            let service = &service;
+            let check =
+                |cluster: ClusterRecord| async move { service.look_at_units(&cluster.id, units(&cluster)).await };
+            stream::iter(service.store.clusters().await?).for_each_concurrent(CLUSTERS_AT_ONCE, check).await;
+            Ok(())
         });
     }
 

@@ -2,7 +2,7 @@
 //! older than one it had; one that fell behind is sent the whole picture again instead of what it missed (operation
 //! output is replayed from the store). A message is written as text once, however many tabs are sent it.
 
-use super::{told::Told, trend::Ring};
+use super::{sampler::Sampler, told::Told};
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, OperationId, SnapshotId, cluster::ClusterView, live::LiveMessage, operation::OutputLine,
@@ -11,14 +11,10 @@ use quorate_domain::{
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
 };
-use tokio::{
-    sync::{
-        broadcast::{self, error::RecvError},
-        mpsc, watch,
-    },
-    time::Instant,
+use tokio::sync::{
+    broadcast::{self, error::RecvError},
+    mpsc, watch,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -26,8 +22,6 @@ use tokio_util::sync::CancellationToken;
 const BACKLOG: usize = 1024;
 /// Ended operations, and ended snapshots, whose last word is part of the whole picture.
 const ENDED_KEPT: usize = 32;
-/// How long latencies are still gathered after somebody asked for numbers: some rounds of a scraper.
-const WANTED: Duration = Duration::from_secs(120);
 
 /// Reads output that was printed before somebody looked.
 #[async_trait]
@@ -45,8 +39,6 @@ pub(super) struct Hub {
     views: Mutex<BTreeMap<ClusterId, Shown>>,
     picture: Mutex<Picture>,
     watchers: watch::Sender<usize>,
-    /// When somebody without a stream asked for numbers.
-    wanted: Mutex<Option<Instant>>,
 }
 
 /// A cluster as it is shown.
@@ -54,7 +46,7 @@ struct Shown {
     view: watch::Sender<Option<Arc<ClusterView>>>,
     /// The same on its way to tabs.
     told: Option<Arc<Told>>,
-    ring: Arc<Mutex<Ring>>,
+    sampler: Sampler,
 }
 
 impl Shown {
@@ -94,14 +86,13 @@ impl Hub {
             views: Mutex::default(),
             picture: Mutex::default(),
             watchers: watch::Sender::new(0),
-            wanted: Mutex::default(),
         }
     }
 
     /// Makes room for a cluster's views; keeps those it has.
     pub fn open(&self, cluster: &ClusterId) {
         self.picture().gone.remove(cluster);
-        let nothing = || Shown { view: watch::Sender::new(None), told: None, ring: Arc::default() };
+        let nothing = || Shown { view: watch::Sender::new(None), told: None, sampler: Sampler::default() };
         self.views_map().entry(cluster.clone()).or_insert_with(nothing);
     }
 
@@ -155,20 +146,9 @@ impl Hub {
         self.watchers.subscribe()
     }
 
-    /// The last hour of a cluster.
-    pub fn ring(&self, cluster: &ClusterId) -> Option<Arc<Mutex<Ring>>> {
-        self.views_map().get(cluster).map(|shown| shown.ring.clone())
-    }
-
-    /// Somebody asks for numbers: latencies are gathered for a while.
-    pub fn want(&self) {
-        *self.wanted.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-    }
-
-    /// Whether somebody looks, or asked for numbers a short while ago.
-    pub fn looked_at(&self) -> bool {
-        let wanted = *self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
-        *self.watchers.borrow() > 0 || wanted.is_some_and(|at| at.elapsed() < WANTED)
+    /// The recent metrics of a cluster.
+    pub fn sampler(&self, cluster: &ClusterId) -> Option<Sampler> {
+        self.views_map().get(cluster).map(|shown| shown.sampler.clone())
     }
 
     /// The unfinished operations, each with its cluster.

@@ -13,8 +13,14 @@ pub(super) const IDLE: Duration = Duration::from_secs(5);
 pub(super) const HURRIED: Duration = Duration::from_millis(250);
 pub(super) const LONGEST: Duration = Duration::from_secs(30);
 
-/// How often members are asked for their latencies while somebody looks.
-pub(super) const SCRAPE_EVERY: Duration = Duration::from_secs(30);
+/// In a larger fleet, an open browser does not shorten the poll interval: that would take more than a core.
+pub(super) const LARGE_FLEET: usize = 400;
+/// The time between the first polls of two clusters at start-up, and the limit for all of them.
+const START_GAP: Duration = Duration::from_millis(5);
+const START_SPREAD: Duration = Duration::from_secs(10);
+
+/// How often the members' metrics are read.
+pub(super) const SCRAPE_EVERY: Duration = Duration::from_secs(60);
 /// What each other cluster adds to the time over which those askings are spread.
 const SCRAPE_ROOM: Duration = Duration::from_millis(150);
 
@@ -59,8 +65,12 @@ pub(super) fn due(cluster: &ClusterId, began: Instant, tick: Duration) -> Instan
     *ORIGIN + Duration::from_millis(own_moment(share(cluster), millis(passed), millis(tick)))
 }
 
-/// How long after somebody began to look one of so many `clusters` is first asked for its latencies. An answer is some 150 KB: those
-/// of hundreds of members at one moment, again and again, would hold up pages and views for seconds.
+/// The delay of a cluster's first poll at start-up.
+pub(super) fn first_poll(index: usize, clusters: usize) -> Duration {
+    START_GAP.min(START_SPREAD.div_f64(clusters.max(1) as f64)).mul_f64(index as f64)
+}
+
+/// The delay of a cluster's first scrape. A response has about 150 KB, so hundreds at once would delay pages and polls.
 pub(super) fn first_scrape(cluster: &ClusterId, clusters: usize) -> Duration {
     let spread = millis(SCRAPE_ROOM).saturating_mul(clusters.saturating_sub(1) as u64).min(millis(SCRAPE_EVERY));
     Duration::from_millis(spread * share(cluster) / 1000)
@@ -108,6 +118,13 @@ mod tests {
         let seconds: BTreeSet<u64> = (0..200).map(|n| first(n, 200).as_secs()).collect();
         assert!(seconds.len() >= 20, "{seconds:?}");
         assert!((0..200).all(|n| first(n, 5000) < SCRAPE_EVERY));
+    }
+
+    #[test]
+    fn first_polls_are_spread_over_at_most_ten_seconds() {
+        assert_eq!(first_poll(0, 1), Duration::ZERO);
+        assert_eq!(first_poll(1000, 2000).as_secs_f64().round(), 5.0);
+        assert!(first_poll(19_999, 20_000) <= START_SPREAD);
     }
 
     #[test]

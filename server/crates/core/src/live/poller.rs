@@ -2,7 +2,7 @@
 //! silent before, nor longer than `PATIENCE` for any other; what comes later is in the next view. A member is asked
 //! again only when its last ask has ended, and every ask ends at `DEADLINE`.
 
-mod latencies;
+mod metrics;
 #[cfg(test)]
 mod tests;
 
@@ -12,27 +12,25 @@ use super::{
     events::{events, tells_something, term_lags},
     hub::Hub,
     link::Link,
-    pace::{due, tick},
+    pace::{LARGE_FLEET, due, tick},
     recorder::Batch,
-    scrape::Reading,
-    trend::Ring,
+    sampler::Sampler,
 };
 use crate::clock::Clock;
 use quorate_domain::{
     HostId, MemberId, OperationId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberView, Reachability, UnitState},
+    cluster::{
+        ClusterEventKind, ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberView, Reachability,
+        UnitState,
+    },
     fleet::ClusterNotes,
 };
 use quorate_etcd::{MemberList, StatusReply};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinError, JoinSet},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -90,10 +88,9 @@ pub(super) struct Poller {
     lead: Option<Lead>,
     /// Views in a row in which nobody answered.
     dead_views: u32,
-    /// The last hour; none for a cluster that is forgotten already.
-    ring: Option<Arc<Mutex<Ring>>>,
-    /// When members are asked for their latencies next; none while nobody looks.
-    scrape_at: Option<Instant>,
+    sampler: Sampler,
+    /// When the members' metrics are read next, and the interval that follows; none before the first poll.
+    next_scrape: Option<(Instant, Duration)>,
 }
 
 /// A member, the way to it, and the ask under way.
@@ -107,8 +104,6 @@ struct Line {
     expected: bool,
     /// The next view waits for it.
     awaited: bool,
-    /// What it said of its latencies, and when.
-    reading: Option<(Instant, Reading)>,
 }
 
 #[derive(Default)]
@@ -125,7 +120,6 @@ struct ListState {
 enum Reply {
     Status { line: u64, answer: Answer },
     Members { applied: u64, list: Result<MemberList, String> },
-    Latencies { line: u64, reading: Result<Reading, String> },
 }
 
 impl Poller {
@@ -139,7 +133,7 @@ impl Poller {
     ) -> Self {
         let record = Arc::new(record);
         let previous = hub.view(&record.id);
-        let (watchers, ring) = (hub.watchers(), hub.ring(&record.id));
+        let (watchers, sampler) = (hub.watchers(), hub.sampler(&record.id).unwrap_or_default());
         let mut new = Self {
             record: record.clone(),
             hub,
@@ -160,15 +154,23 @@ impl Poller {
             leaderless_since: None,
             lead: None,
             dead_views: 0,
-            ring,
-            scrape_at: None,
+            sampler,
+            next_scrape: None,
         };
         new.lines = record.members.iter().map(|m| new.line(Known::recorded(m, &record.token))).collect();
         new
     }
 
-    /// Polls until `stop`; asks under way are given up then.
-    pub async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Refresh>, stop: CancellationToken) {
+    /// Polls from after `delay` until `stop`; asks under way are given up then.
+    pub async fn run(
+        mut self,
+        delay: Duration,
+        mut requests: mpsc::UnboundedReceiver<Refresh>,
+        stop: CancellationToken,
+    ) {
+        if !delay.is_zero() && stop.run_until_cancelled(sleep(delay)).await.is_none() {
+            return;
+        }
         let mut patience = FIRST_PATIENCE;
         loop {
             let began = Instant::now();
@@ -179,7 +181,7 @@ impl Poller {
             patience = PATIENCE;
             let tick = self.publish();
             self.ask_for_list();
-            self.ask_for_latencies();
+            self.scrape_if_due();
             let until = due(&self.record.id, began, tick);
             if stop.run_until_cancelled(self.rest(until, &mut requests)).await.is_none() {
                 return;
@@ -291,7 +293,8 @@ impl Poller {
                 Ok(()) = self.inputs.changed() => { self.publish(); }
                 // Somebody begins to watch: what they see must not be five seconds old.
                 Ok(()) = self.watchers.changed() => {
-                    let before = std::mem::replace(&mut self.watched, *self.watchers.borrow_and_update() > 0);
+                    let before = self.watched;
+                    self.watched = self.is_watched();
                     if self.watched && !before {
                         return;
                     }
@@ -320,7 +323,6 @@ impl Poller {
                     Err(reason) => tracing::debug!(cluster = %self.record.id, %reason, "cannot read the member list"),
                 }
             }
-            Ok(Reply::Latencies { line, reading }) => self.take_latencies(line, reading),
             // Only a panic in the ask; the member is asked again.
             Err(e) => {
                 tracing::error!(cluster = %self.record.id, error = %e, "a polling task failed");
@@ -388,7 +390,7 @@ impl Poller {
         self.next_line += 1;
         let link = Arc::new(Link::new(address(&known), self.record.clone(), self.endpoints.clone()));
         let seat = Seat { known, answer: None };
-        Line { number: self.next_line, seat, link, pending: false, expected: false, awaited: false, reading: None }
+        Line { number: self.next_line, seat, link, pending: false, expected: false, awaited: false }
     }
 
     /// Publishes the next view and hands over what happened; when the next tick is due after this one.
@@ -445,14 +447,17 @@ impl Poller {
         self.dead_views = if dead { self.dead_views.saturating_add(1) } else { 0 };
         self.lines.iter_mut().for_each(|l| l.awaited = false);
         let late = self.lines.iter().any(|l| l.pending && l.expected);
-        self.watched = *self.watchers.borrow() > 0;
+        self.watched = self.is_watched();
         let tick = tick(&view, self.watched, late, self.dead_views);
         view.tick_millis = u32::try_from(tick.as_millis()).unwrap_or(u32::MAX);
-        if let Some(ring) = &self.ring {
-            ring.lock().unwrap_or_else(PoisonError::into_inner).note(&view);
-        }
+        self.sampler.lock().ring.note(&view);
         self.tell(view, taken_at);
         tick
+    }
+
+    fn is_watched(&self) -> bool {
+        let watchers = *self.watchers.borrow();
+        watchers > 0 && (self.hub.clusters() <= LARGE_FLEET || self.inputs.borrow().operation.is_some())
     }
 
     fn tell(&mut self, view: ClusterView, at: Timestamp) {
@@ -463,6 +468,10 @@ impl Poller {
         let deferred = self.term_lags_since.is_some_and(|since| since.elapsed() < TERM_PATIENCE);
         let before = if tells_something(&view) && !deferred { self.telling.replace(view.clone()) } else { None };
         let happened = before.map(|before| events(&before, &view)).unwrap_or_default();
+        let expected = view.operation.is_some() || view.silenced(at);
+        if !expected && happened.iter().any(|event| event.kind == ClusterEventKind::LeaderChanged) {
+            self.sampler.lock().note_election(at);
+        }
         self.hub.publish(view.clone());
         if !happened.is_empty() {
             // Fails only when the console stops.

@@ -1,25 +1,31 @@
-//! What a member's `/metrics` says about latencies. Invariant: only what happened between two readings counts, so that a slow start
-//! hours ago is not shown as slow now. Only lines of three histograms are read, in the one shape in which etcd writes them, because
-//! a member writes some two thousand lines and this happens often; a line of another shape is passed over.
+//! Parses a member's `/metrics`. Rates and percentiles cover only the time between two readings, so that a slow start hours ago
+//! does not count. A member writes about 2,000 lines, so lines are selected by prefix and the rest is not parsed.
 
 use std::collections::BTreeMap;
 
 const WAL: &str = "etcd_disk_wal_fsync_duration_seconds_bucket{";
 const BACKEND: &str = "etcd_disk_backend_commit_duration_seconds_bucket{";
 const RTT: &str = "etcd_network_peer_round_trip_time_seconds_bucket{";
+const REQUESTS: &str = "grpc_server_started_total{";
+/// The console's own polling uses these services.
+const NOT_CLIENTS: [&str; 2] = ["\"etcdserverpb.Maintenance\"", "\"etcdserverpb.Cluster\""];
 /// The share of observations that took no longer.
 const SHARE: f64 = 0.99;
 
 /// How many observations took no longer than so many microseconds; the last one, `u64::MAX`, counts all.
 type Buckets = BTreeMap<u64, u64>;
 
-/// The histograms at one moment.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+/// A member's metrics at one moment.
+#[derive(Clone, Debug, PartialEq, Default)]
 pub(super) struct Reading {
     wal: Buckets,
     backend: Buckets,
     /// Of all peers together.
     rtt: Buckets,
+    requests: Option<f64>,
+    pub quota: Option<f64>,
+    pub watchers: Option<f64>,
+    pub memory: Option<f64>,
 }
 
 impl Reading {
@@ -34,6 +40,7 @@ impl Reading {
             } else if let Some(rest) = line.strip_prefix(RTT) {
                 (&mut reading.rtt, rest)
             } else {
+                reading.parse_scalar(line);
                 continue;
             };
             if let Some((micros, count)) = bucket(rest) {
@@ -43,14 +50,29 @@ impl Reading {
         reading
     }
 
-    /// Microseconds in which 99 of 100 commits since `before` were on disk; none when there were none.
-    pub fn commit_micros(&self, before: &Self) -> Option<u32> {
-        quantile(&before.wal, &self.wal).max(quantile(&before.backend, &self.backend))
+    fn parse_scalar(&mut self, line: &str) {
+        let value = || line.rsplit_once(' ')?.1.parse::<f64>().ok().filter(|value| value.is_finite());
+        if line.starts_with(REQUESTS) {
+            let counted = value().filter(|_| !NOT_CLIENTS.iter().any(|service| line.contains(service)));
+            *self.requests.get_or_insert_default() += counted.unwrap_or_default();
+        } else if line.starts_with("etcd_server_quota_backend_bytes ") {
+            // A negative value disables the quota.
+            self.quota = value().filter(|bytes| *bytes > 0.0);
+        } else if line.starts_with("etcd_debugging_mvcc_watcher_total ") {
+            self.watchers = value();
+        } else if line.starts_with("process_resident_memory_bytes ") {
+            self.memory = value();
+        }
     }
 
-    /// Microseconds of 99 of 100 round trips to peers since `before`.
-    pub fn rtt_micros(&self, before: &Self) -> Option<u32> {
-        quantile(&before.rtt, &self.rtt)
+    /// The p99 of WAL fsyncs, backend commits and peer round trips since `before`, in microseconds; none where there were none.
+    pub fn latencies(&self, before: &Self) -> [Option<u32>; 3] {
+        [quantile(&before.wal, &self.wal), quantile(&before.backend, &self.backend), quantile(&before.rtt, &self.rtt)]
+    }
+
+    /// The number of client requests since `before`; none if a restart has reset the counters.
+    pub fn requests_since(&self, before: &Self) -> Option<f64> {
+        Some(self.requests? - before.requests?).filter(|count| *count >= 0.0)
     }
 }
 
@@ -116,19 +138,17 @@ mod tests {
     fn only_what_happened_since_the_reading_before_counts() {
         let before = Reading::parse(&text([0, 1000, 1000], [0, 0]));
         let now = Reading::parse(&text([100, 1100, 1100], [10, 0]));
-        assert_eq!(now.commit_micros(&before), Some(990), "all of them were fast, whatever was before");
-        assert_eq!(now.rtt_micros(&before), Some(99));
+        assert_eq!(now.latencies(&before), [Some(990), None, Some(99)], "all of them were fast, whatever was before");
         let slower = Reading::parse(&text([100, 1200, 1200], [10, 0]));
-        assert_eq!(slower.commit_micros(&now), Some(1990));
-        assert_eq!((slower.rtt_micros(&now), now.commit_micros(&now)), (None, None), "nothing happened");
+        assert_eq!(slower.latencies(&now), [Some(1990), None, None]);
+        assert_eq!(now.latencies(&now), [None; 3], "nothing happened");
     }
 
     #[test]
     fn peers_are_counted_together_and_beyond_the_last_bound_is_that_bound() {
         let before = Reading::default();
         let now = Reading::parse(&text([0, 0, 50], [10, 10]));
-        assert_eq!(now.commit_micros(&before), Some(2000));
-        assert_eq!(now.rtt_micros(&before), Some(100), "half of them went beyond");
+        assert_eq!(now.latencies(&before), [Some(2000), None, Some(100)], "half of the round trips went beyond");
     }
 
     #[tokio::test]
@@ -144,15 +164,21 @@ mod tests {
         assert!(!before.wal.is_empty() && !before.backend.is_empty(), "{before:?}");
         until(PATIENCE, "a write is counted", async || {
             client.canary_put(b"/canary", b"x", CALL).await.expect("put");
-            read().await.commit_micros(&before).is_some_and(|micros| micros > 0)
+            read().await.latencies(&before)[0].is_some_and(|micros| micros > 0)
         })
         .await;
+        let written = read().await;
+        assert!(written.requests_since(&before) >= Some(1.0), "{written:?}");
+        assert!(written.quota > Some(1e6) && written.memory > Some(1e6) && written.watchers.is_some(), "{written:?}");
+        client.status(CALL).await.expect("status");
+        assert_eq!(read().await.requests_since(&written), Some(0.0), "polling is not counted");
+        assert_eq!(before.requests_since(&written), None, "a counter that was reset");
     }
 
     #[test]
     fn a_member_that_started_anew_has_no_rate_yet() {
         let old = Reading::parse(&text([100, 1100, 1100], [10, 0]));
         let new = Reading::parse(&text([1, 1, 1], [1, 0]));
-        assert_eq!((new.commit_micros(&old), new.rtt_micros(&old)), (None, None));
+        assert_eq!(new.latencies(&old), [None; 3]);
     }
 }

@@ -1,0 +1,115 @@
+//! The Metrics tab. `public/charts.js` draws the charts from the JSON in the `<metric-charts>` element.
+
+use super::{gone, head, seeded};
+use crate::{
+    clock::pause,
+    components::{badge::Tone, keyed::keyed, load::load, timeline::line},
+    data::{Boxed, Data, memo},
+    live::Live,
+    pages::{no_such, path_id},
+    routes,
+    rpc::{self, fleet::Charts},
+};
+use leptos::{prelude::*, task::spawn_local};
+use leptos_router::hooks::use_query_map;
+use quorate_domain::{
+    ClusterId,
+    history::{MetricMark, MetricRange},
+};
+use std::time::Duration;
+
+/// The value of `?range=` and the label of each range.
+const RANGES: [(MetricRange, &str, &str); 5] = [
+    (MetricRange::Hour, "1h", "1 hour"),
+    (MetricRange::SixHours, "6h", "6 hours"),
+    (MetricRange::Day, "24h", "24 hours"),
+    (MetricRange::Week, "7d", "7 days"),
+    (MetricRange::Month, "30d", "30 days"),
+];
+
+const REFRESH: Duration = Duration::from_secs(30);
+
+/// The page.
+#[component]
+pub(crate) fn Metrics() -> AnyView {
+    let (id, query) = (path_id(), use_query_map());
+    let key = memo(move || format!("{} {}", id.get(), query.with(|query| query.get("range")).unwrap_or_default()));
+    let data = Data::keyed(key, |key| async move {
+        let (id, range) = key.split_once(' ').unwrap_or_default();
+        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+        let range = RANGES.iter().find(|(_, name, _)| *name == range).map_or(MetricRange::Hour, |known| known.0);
+        Ok((rpc::clusters::cluster(id.clone()).await?, range, rpc::fleet::charts(id, range).await?))
+    });
+    load(data, |(page, range, charts)| {
+        let id = page.view.id.clone();
+        let Some(view) = seeded(page) else { return gone() };
+        view! {
+            {head(view)}
+            {content(id, range, charts)}
+        }
+        .boxed()
+    })
+}
+
+fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {
+    let link = |(other, name, label): (MetricRange, &str, &'static str)| {
+        let href = format!("{}?range={name}", routes::cluster_metrics(&id));
+        view! { <li><a class="label" href=href aria-current={(other == range).then_some("true")}>{label}</a></li> }
+            .boxed()
+    };
+    let links = RANGES.into_iter().map(link).collect_view();
+    let (charts, live) = (RwSignal::new(charts), Live::get());
+    Effect::new(move |_| {
+        load_script();
+        spawn_local(refresh(id.clone(), range, live, charts));
+    });
+    let json = move || charts.with(|charts| charts.json.clone());
+    let marks = move || charts.with(|charts| charts.marks.clone());
+    let none =
+        move || charts.with(|charts| charts.marks.is_empty()).then_some("No elections or operations in this range.");
+    view! {
+        <div class="chart-bar">
+            <ul class="labels" aria-label="Time range">{links}</ul>
+            <p class="muted">"Times are in UTC. Dashed vertical lines mark elections; solid ones mark operations."</p>
+        </div>
+        <metric-charts data-history={move || json()}></metric-charts>
+        <section class="panel" aria-label="Elections and operations">
+            <h2>"Elections and operations"</h2>
+            <ol class="timeline" tabindex="0" aria-label="Events, newest first">
+                {keyed(marks, |mark| format!("{} {}", mark.at.0, mark.text), mark)}
+            </ol>
+            <p class="muted">{move || none()}</p>
+        </section>
+    }
+    .boxed()
+}
+
+fn mark(mark: &MetricMark) -> AnyView {
+    let text = match &mark.operation {
+        Some(id) => view! { <a href=routes::operation(id)>{mark.text.clone()}</a> }.boxed(),
+        None => mark.text.clone().into_any(),
+    };
+    line(Tone::Info, text, mark.at)
+}
+
+/// Only this page needs the chart library. A browser evaluates a module once, however often its script is added.
+fn load_script() {
+    let (Ok(script), Some(body)) = (document().create_element("script"), document().body()) else { return };
+    let _ = script.set_attribute("type", "module").and(script.set_attribute("src", "/charts.js"));
+    let _ = body.append_child(&script);
+    script.remove();
+}
+
+async fn refresh(id: ClusterId, range: MetricRange, live: Live, charts: RwSignal<Charts>) {
+    loop {
+        pause(REFRESH).await;
+        if charts.try_with_untracked(|_| ()).is_none() {
+            return;
+        }
+        if !live.quiet()
+            && let Ok(new) = rpc::fleet::charts(id.clone(), range).await
+        {
+            let _ = charts.try_set(new);
+        }
+    }
+}

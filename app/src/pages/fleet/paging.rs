@@ -1,0 +1,70 @@
+//! Orders the cluster list and selects one page of it, on the server.
+
+use super::rows;
+use crate::{components::table::Sort, pages::backups::standing, rpc::fleet::PAGE_SIZE};
+use quorate_domain::{
+    ClusterId, Timestamp,
+    cluster::{ClusterView, HealthLevel},
+    snapshots::BackupHealth,
+};
+use std::{cmp::Reverse, collections::HashMap, sync::Arc};
+
+/// The number and the clusters of the wanted page, or of the nearest page that exists. `views` is sorted by name.
+pub(crate) fn select_page(
+    mut views: Vec<Arc<ClusterView>>,
+    backups: &HashMap<ClusterId, BackupHealth>,
+    sort: Sort,
+    page: usize,
+    now: Timestamp,
+) -> (usize, Vec<ClusterView>) {
+    // Worst first. A silenced cluster ranks with those that were not polled yet.
+    views.sort_by_cached_key(|view| {
+        let level = view.health().level;
+        Reverse(if view.health_silenced(now) { level.min(HealthLevel::Unknown) } else { level })
+    });
+    if let Some((column, descending)) = sort.filter(|(column, _)| *column < rows::COLUMNS.len()) {
+        let cell = |view: &ClusterView| {
+            rows::row(view, None, now, standing::cell(backups.get(&view.id), now)).cells.swap_remove(column)
+        };
+        let mut keyed: Vec<_> = views.into_iter().map(|view| (cell(&view), view)).collect();
+        keyed.sort_by(|(a, _), (b, _)| if descending { b.compare(a) } else { a.compare(b) });
+        views = keyed.into_iter().map(|(_, view)| view).collect();
+    }
+    let page = page.min(views.len().div_ceil(PAGE_SIZE)).max(1);
+    (page, views.iter().skip((page - 1) * PAGE_SIZE).take(PAGE_SIZE).map(|view| ClusterView::clone(view)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    const NOW: Timestamp = Timestamp(1_700_000_000_000);
+
+    fn names(views: &[ClusterView], sort: Sort, page: usize) -> (usize, Vec<String>) {
+        let (page, views) =
+            select_page(views.iter().cloned().map(Arc::new).collect(), &HashMap::new(), sort, page, NOW);
+        (page, views.into_iter().map(|view| view.name).collect())
+    }
+
+    #[test]
+    fn the_worst_clusters_come_first_unless_they_are_silenced() {
+        let silenced = ClusterView { notes: sample::notes(NOW), ..sample::view("quiet", 3, 1) };
+        let views = [
+            sample::view("a", 3, 3),
+            sample::view("b", 3, 3),
+            silenced,
+            sample::view("risk", 3, 2),
+            sample::view("z", 3, 1),
+        ];
+        assert_eq!(names(&views, None, 1).1, ["z", "risk", "quiet", "a", "b"]);
+    }
+
+    #[test]
+    fn sorting_covers_all_pages_and_a_missing_page_becomes_the_nearest() {
+        let views: Vec<_> = (0..=PAGE_SIZE).map(|n| sample::view(&format!("c{n:03}"), 3, 3)).collect();
+        assert_eq!(names(&views, Some((0, true)), 2), (2, vec!["c000".to_owned()]));
+        assert_eq!(names(&views, Some((99, true)), 99), (2, vec![format!("c{PAGE_SIZE:03}")]));
+        assert_eq!((names(&views, None, 0).1.len(), names(&[], None, 3)), (PAGE_SIZE, (1, Vec::new())));
+    }
+}

@@ -1,0 +1,182 @@
+// <metric-charts data-history="…"> draws a MetricHistory, as GET /api/v1/clusters/{id}/metrics returns it.
+import uPlot from "./vendor/uplot/uPlot.esm.js";
+
+const HEIGHT = 200;
+/** The number of --series-N colors in style/_charts.scss. */
+const COLORS = 7;
+const DARK = matchMedia("(prefers-color-scheme: dark)");
+
+const short = (value) => String(Number(value.toPrecision(value < 1000 ? 3 : 4)));
+const count = (value) => (value < 10_000 ? short(value) : `${short(value / 1000)}k`);
+const rate = (value) => `${count(value)}/s`;
+const seconds = (value) => (value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`);
+function bytes(value) {
+  const power = value < 1024 ? 0 : Math.min(4, Math.floor(Math.log2(value) / 10));
+  return `${short(value / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+/** Distances between the ticks of an axis, where the decimal default does not fit. */
+const BINARY = Array.from({ length: 45 }, (_, power) => 2 ** power);
+const WHOLE = Array.from({ length: 9 }, (_, power) => [1, 2, 5].map((digit) => digit * 10 ** power)).flat();
+
+const CHARTS = [
+  { title: "Database size and quota", metric: "db_size_bytes", format: bytes, incrs: BINARY, limit: "quota_bytes" },
+  { title: "Database size in use", metric: "db_in_use_bytes", format: bytes, incrs: BINARY },
+  { title: "Request rate", metric: "requests_per_second", format: rate },
+  { title: "WAL fsync p99", metric: "wal_fsync_p99_seconds", format: seconds, floor: 0.001 },
+  { title: "Backend commit p99", metric: "commit_p99_seconds", format: seconds, floor: 0.001 },
+  { title: "Peer round trip p99", metric: "peer_rtt_p99_seconds", format: seconds, floor: 0.001 },
+  { title: "Watchers", metric: "watchers", format: count, incrs: WHOLE },
+  { title: "Memory", metric: "memory_bytes", format: bytes, incrs: BINARY },
+];
+
+/** `2026-11-23 18:17` */
+const utc = (time) => new Date(time * 1000).toISOString().slice(0, 16).replace("T", " ");
+const tick = (time, distance) => (distance >= 86_400 || time % 86_400 === 0 ? utc(time).slice(5, 10) : utc(time).slice(11));
+const last = (values) => values.findLast((value) => value !== null) ?? null;
+
+function element(name, className, text = "") {
+  return Object.assign(document.createElement(name), { className, textContent: text });
+}
+
+/** One line per member, and the lowest limit of any member. */
+function linesOf(chart, history, color) {
+  const of = (metric) => history.series.filter((series) => series.metric === metric);
+  const lines = of(chart.metric).map(({ member, values }, index) => ({ label: member, values, stroke: color(`series-${index % COLORS}`) }));
+  const limits = of(chart.limit);
+  const lowest = (_, index) => {
+    const known = limits.map(({ values }) => values[index]).filter((value) => value !== null);
+    return known.length > 0 ? Math.min(...known) : null;
+  };
+  if (limits.length > 0) lines.push({ label: "Quota", values: limits[0].values.map(lowest), stroke: color("bad"), dash: [6, 4] });
+  return lines;
+}
+
+function drawMarks(plot, marks, color) {
+  const { ctx, bbox } = plot;
+  ctx.save();
+  ctx.lineWidth = uPlot.pxRatio;
+  for (const { at, operation } of marks) {
+    const x = Math.round(plot.valToPos(at / 1000, "x", true));
+    if (x < bbox.left || x > bbox.left + bbox.width) continue;
+    ctx.strokeStyle = color(operation ? "muted" : "risk");
+    ctx.setLineDash(operation ? [] : [4 * uPlot.pxRatio, 4 * uPlot.pxRatio]);
+    ctx.beginPath();
+    ctx.moveTo(x, bbox.top);
+    ctx.lineTo(x, bbox.top + bbox.height);
+    ctx.stroke();
+  }
+  ctx.restore();
+}
+
+/** The description of the marks within a few pixels of the cursor. */
+function marksAtCursor(plot, marks) {
+  const near = marks.filter(({ at }) => plot.cursor.left >= 0 && Math.abs(plot.valToPos(at / 1000, "x") - plot.cursor.left) < 6);
+  return near.slice(0, 3).map(({ text }) => text).join("; ");
+}
+
+/** A value between two gaps has no line, so it needs a dot. */
+function isolatedPoints(plot, series) {
+  const values = plot.data[series];
+  return [...values.keys()].filter((index) => values[index] !== null && values[index - 1] == null && values[index + 1] == null);
+}
+
+function draw(panel, chart, history, color) {
+  const lines = linesOf(chart, history, color);
+  if (lines.every(({ values }) => last(values) === null)) {
+    panel.append(element("p", "chart-empty muted", "No data in this range."));
+    return [];
+  }
+  const [box, note] = [element("div", "chart-plot"), element("p", "chart-note")];
+  panel.append(box, note);
+  const { from, step_seconds: step, marks } = history;
+  // The extra point ends the last interval, so that the newest marks are inside the chart.
+  const times = Array.from({ length: lines[0].values.length + 1 }, (_, index) => from / 1000 + index * step);
+  const shown = (value) => (value == null ? "–" : chart.format(value));
+  // The newest interval may not have its sample yet.
+  const current = (values) => shown(last(values.slice(-2)));
+  const axis = { stroke: color("muted"), font: `12px ${color("font")}`, grid: { stroke: color("line"), width: 1 }, ticks: { show: false } };
+  const options = {
+    width: box.clientWidth,
+    height: HEIGHT,
+    padding: [10, 18, 0, 0],
+    tzDate: (time) => uPlot.tzDate(new Date(time * 1000), "Etc/UTC"),
+    cursor: { y: false, sync: { key: "metrics" } },
+    scales: { y: { range: (_, __, most) => [0, Math.max((most ?? 0) * 1.1, chart.floor ?? 1)] } },
+    axes: [
+      { ...axis, size: 28, space: 60, values: (_, ticks, __, ___, distance) => ticks.map((time) => tick(time, distance)) },
+      { ...axis, size: 68, values: (_, ticks) => ticks.map(chart.format), ...(chart.incrs && { incrs: chart.incrs }) },
+    ],
+    series: [
+      { label: "Time", value: (_, time) => (time == null ? "now" : utc(time)) },
+      ...lines.map(({ values, ...line }) => ({
+        ...line,
+        width: 1.5,
+        points: { show: false, filter: isolatedPoints, size: 5, fill: line.stroke },
+        value: (_, value, __, index) => (index == null ? current(values) : shown(value)),
+      })),
+    ],
+    hooks: {
+      drawAxes: [(plot) => drawMarks(plot, marks, color)],
+      setCursor: [(plot) => (note.textContent = marksAtCursor(plot, marks))],
+    },
+  };
+  const plot = new uPlot(options, [times, ...lines.map(({ values }) => [...values, null])], box);
+  const summary = lines.map(({ label, values }) => `${label} ${current(values)}`).join(", ");
+  Object.assign(plot.ctx.canvas, { role: "img", ariaLabel: `${chart.title}: ${summary}` });
+  return [plot];
+}
+
+class MetricCharts extends HTMLElement {
+  static observedAttributes = ["data-history"];
+  #plots = [];
+  #resized = new ResizeObserver(() => {
+    for (const plot of this.#plots) plot.setSize({ width: plot.root.parentElement.clientWidth, height: HEIGHT });
+  });
+
+  connectedCallback() {
+    this.#resized.observe(this);
+    DARK.addEventListener("change", this.#render);
+    this.#render();
+  }
+
+  disconnectedCallback() {
+    this.#resized.disconnect();
+    DARK.removeEventListener("change", this.#render);
+    this.#clear();
+  }
+
+  attributeChangedCallback(_, before, after) {
+    // A refresh would undo the user's zoom.
+    const zoomed = this.#plots.some(({ scales: { x }, data: [times] }) => x.min > times[0] || x.max < times.at(-1));
+    if (before !== null && before !== after && !zoomed) this.#render();
+  }
+
+  #clear() {
+    for (const plot of this.#plots.splice(0)) plot.destroy();
+  }
+
+  #render = () => {
+    const hidden = this.#plots.map(({ series }) => series.filter(({ show }) => !show).map(({ label }) => label));
+    const [history, style] = [JSON.parse(this.dataset.history), getComputedStyle(this)];
+    const color = (name) => style.getPropertyValue(`--${name}`);
+    // Keeps the page's height, and with it the scroll position, while the charts are replaced.
+    this.style.minHeight = `${this.offsetHeight}px`;
+    requestAnimationFrame(() => (this.style.minHeight = ""));
+    this.#clear();
+    const panels = CHARTS.map(({ title }) => {
+      const panel = Object.assign(element("section", "panel"), { ariaLabel: title });
+      panel.append(element("h2", "", title));
+      return panel;
+    });
+    this.replaceChildren(...panels);
+    this.#plots = CHARTS.flatMap((chart, index) => draw(panels[index], chart, history, color));
+    this.#plots.forEach((plot, number) => {
+      plot.series.forEach(({ label }, index) => hidden[number]?.includes(label) && plot.setSeries(index, { show: false }));
+    });
+  };
+}
+
+const stylesheet = Object.assign(document.createElement("link"), { rel: "stylesheet", href: "/vendor/uplot/uPlot.min.css" });
+stylesheet.addEventListener("load", () => customElements.define("metric-charts", MetricCharts));
+document.head.append(stylesheet);

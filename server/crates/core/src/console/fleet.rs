@@ -1,0 +1,29 @@
+//! The backup status for the cluster list.
+
+use crate::{
+    console::Console,
+    error::CoreError,
+    permit::{Permit, act},
+};
+use quorate_domain::{ClusterId, snapshots::BackupHealth};
+
+/// Reading the status of more clusters for every page would be too slow.
+const QUERY_LIMIT: usize = 100;
+
+impl Console {
+    /// The backup status of the clusters that the permit's holder sees. In a large fleet it can be a few seconds old.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn fleet_backups(
+        &self,
+        permit: &Permit<act::ViewSnapshots>,
+    ) -> Result<Vec<(ClusterId, BackupHealth)>, CoreError> {
+        let cached = self.monitoring.backup_status();
+        if cached.len() <= QUERY_LIMIT {
+            return self.backups.backup_healths(permit).await;
+        }
+        let seen = cached.iter().filter(|(id, _)| permit.actor().rights.sees(id));
+        Ok(seen.map(|(id, health)| (id.clone(), health.clone())).collect())
+    }
+}

@@ -1,0 +1,94 @@
+//! Metric history: moves the pollers' samples to disk and reads them for charts.
+
+use crate::{
+    clusters::Clusters,
+    context::area,
+    error::{CoreError, chain},
+    jobs::Jobs,
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    Action, ClusterId, Scope,
+    history::{MetricHistory, MetricRange},
+};
+use quorate_store::MetricStore;
+use std::time::Duration;
+use tokio::sync::OnceCell;
+
+/// A crash loses at most this much history. Each save rewrites a few pages per cluster, however few samples it has.
+const SAVE_EVERY: Duration = Duration::from_secs(5 * 60);
+const PRUNE_EVERY: Duration = Duration::from_secs(3600);
+
+area! {
+    /// Metric history.
+    History { clusters: Clusters }
+    state { file: OnceCell<MetricStore> }
+}
+
+impl History {
+    /// The metrics of the permit's cluster, with its elections and operations.
+    ///
+    /// # Errors
+    /// `NotFound`; the storage failed.
+    pub async fn metrics(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+        range: MetricRange,
+    ) -> Result<MetricHistory, CoreError> {
+        let cluster = self.clusters.view_of(permit.cluster()?)?.id.clone();
+        // Stored history remains readable when the disk is full.
+        if let Err(error) = self.save(&cluster).await {
+            tracing::warn!(%cluster, error = chain(&error), "cannot save metric history");
+        }
+        let now = self.now();
+        let samples = self.database().await?.samples(&cluster, range, now).await?;
+        let mut marks = self.store.metric_marks(&cluster, range.start(now)).await?;
+        if !permit.actor().rights.allows(Action::ViewOperations, &Scope::Cluster(cluster)) {
+            marks.retain(|mark| mark.operation.is_none());
+        }
+        Ok(MetricHistory::new(range, now, &samples, marks))
+    }
+
+    pub(crate) fn start_history_jobs(&self, jobs: &Jobs) {
+        jobs.every_after(
+            "metric_history",
+            SAVE_EVERY,
+            SAVE_EVERY,
+            self,
+            |history| async move { history.save_all().await },
+        );
+        jobs.every_after("metric_history_prune", SAVE_EVERY, PRUNE_EVERY, self, |history| async move {
+            Ok(history.database().await?.prune(history.now()).await?)
+        });
+    }
+
+    /// Saves the remaining samples when the console stops.
+    pub(crate) async fn close(&self) {
+        if let Err(error) = self.save_all().await {
+            tracing::warn!(error = chain(&error), "cannot save metric history");
+        }
+        if let Some(file) = self.file.get() {
+            file.close().await;
+        }
+    }
+
+    /// Continues after an error, so that samples never accumulate in memory.
+    async fn save_all(&self) -> Result<(), CoreError> {
+        let mut result = Ok(());
+        for view in self.live()?.views() {
+            let saved = self.save(&view.id).await;
+            result = result.and(saved);
+        }
+        result
+    }
+
+    async fn save(&self, cluster: &ClusterId) -> Result<(), CoreError> {
+        let samples = self.live()?.take_samples(cluster);
+        Ok(self.database().await?.save(cluster, &samples).await?)
+    }
+
+    /// Opened on first use: a damaged history file must not keep the console from starting.
+    async fn database(&self) -> Result<&MetricStore, CoreError> {
+        Ok(self.file.get_or_try_init(|| MetricStore::open(&self.config.data_dir)).await?)
+    }
+}

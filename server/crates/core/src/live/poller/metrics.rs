@@ -1,0 +1,48 @@
+//! Reads the members' `/metrics` once a minute. A scrape runs beside the polling and never affects a member's reachability.
+
+use super::Poller;
+use crate::live::{
+    pace::{SCRAPE_EVERY, first_scrape},
+    scrape::Reading,
+};
+use quorate_domain::cluster::{ClusterView, MemberView, Reachability};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const DEADLINE: Duration = Duration::from_secs(5);
+/// Rates and latencies need two readings, so the second one comes early.
+const SECOND_SCRAPE: Duration = Duration::from_secs(10);
+
+impl Poller {
+    pub(super) fn scrape_if_due(&mut self) {
+        let now = Instant::now();
+        let first = || (now + first_scrape(&self.record.id, self.hub.clusters()), SECOND_SCRAPE);
+        let (due, interval) = *self.next_scrape.get_or_insert_with(first);
+        let Some(late) = now.checked_duration_since(due) else { return };
+        // Samples carry their scheduled time. With the time of the poll, a minute would sometimes be skipped and show as a gap.
+        let late = if late < interval { late } else { Duration::ZERO };
+        let at = self.clock.now().plus_millis(-(late.as_millis() as i64));
+        self.next_scrape = Some((now - late + interval, SCRAPE_EVERY));
+        let Some(view) = &self.previous else { return };
+        for member in view.members.iter().filter(|member| member.reachability == Reachability::Answering) {
+            let line = self.lines.iter().find(|line| line.seat.known.id == member.id);
+            let Some((line, status)) = line.zip(member.status.clone()) else { continue };
+            let (link, sampler, clock) = (line.link.clone(), self.sampler.clone(), self.clock.clone());
+            let (cluster, id, name) = (view.id.clone(), member.id, series_name(view, member));
+            tokio::spawn(async move {
+                let text = link.metrics(DEADLINE).await;
+                let text = text.inspect_err(|reason| tracing::debug!(%cluster, %reason, "cannot read etcd's metrics"));
+                let reading = text.ok().map(|text| (Instant::now(), Reading::parse(&text)));
+                let mut samples = sampler.lock();
+                let [fsync, commit, rtt] = samples.note_member(at, id, name, &status, reading);
+                samples.ring.note_latencies(fsync.max(commit), rtt, clock.now());
+            });
+        }
+    }
+}
+
+/// etcd does not require member names to be unique.
+fn series_name(view: &ClusterView, member: &MemberView) -> String {
+    let ambiguous = member.name.is_empty() || view.members.iter().any(|m| m.name == member.name && m.id != member.id);
+    if ambiguous { member.id.to_string() } else { member.name.clone() }
+}

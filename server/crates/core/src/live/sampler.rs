@@ -1,0 +1,196 @@
+//! The recent metrics of one cluster, in memory: the samples that are not stored yet, and the last hour for findings.
+
+use super::{scrape::Reading, trend::Ring};
+use quorate_domain::{
+    MemberId, Timestamp,
+    cluster::MemberStatus,
+    history::{Recent, RecentMember, Sample},
+};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+use tokio::time::Instant;
+
+const MINUTE: i64 = 60_000;
+const HOUR: i64 = 60 * MINUTE;
+/// Readings that are further apart give no rates or latencies.
+const READING_AGE: Duration = Duration::from_secs(150);
+/// The samples whose latencies count as recent.
+const LATENCY_WINDOW: i64 = 5 * MINUTE;
+/// The shortest time over which growth is measured.
+const GROWTH_WINDOW: u64 = 10 * 60_000;
+
+/// A shared handle to a cluster's [`Samples`].
+#[derive(Clone, Default)]
+pub(super) struct Sampler(Arc<Mutex<Samples>>);
+
+impl Sampler {
+    pub fn lock(&self) -> MutexGuard<'_, Samples> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Samples {
+    pub ring: Ring,
+    pub unsaved: Vec<Sample>,
+    members: BTreeMap<MemberId, Member>,
+    elections: Vec<Timestamp>,
+}
+
+#[derive(Default)]
+struct Member {
+    reading: Option<(Instant, Reading)>,
+    /// The last hour, oldest first.
+    points: VecDeque<Point>,
+}
+
+struct Point {
+    at: Timestamp,
+    db_size: u64,
+    latencies: [Option<u32>; 3],
+}
+
+impl Samples {
+    /// Takes a sample and returns its latencies. Without a reading of `/metrics`, the sample has only the database sizes.
+    pub fn note_member(
+        &mut self,
+        at: Timestamp,
+        id: MemberId,
+        name: String,
+        status: &MemberStatus,
+        reading: Option<(Instant, Reading)>,
+    ) -> [Option<u32>; 3] {
+        self.members.retain(|_, member| {
+            member.points.retain(|point| point.at <= at && within(HOUR, point.at, at));
+            !member.points.is_empty()
+        });
+        let member = self.members.entry(id).or_default();
+        let (mut latencies, mut rate) = ([None; 3], None);
+        if let (Some((then, before)), Some((now, current))) = (&member.reading, &reading) {
+            let elapsed = now.duration_since(*then);
+            if !elapsed.is_zero() && elapsed < READING_AGE {
+                latencies = current.latencies(before);
+                rate = current.requests_since(before).map(|count| count / elapsed.as_secs_f64());
+            }
+        }
+        let [fsync, commit, rtt] = latencies.map(|micros| Some(f64::from(micros?) / 1e6));
+        let (quota, watchers, memory) =
+            reading.as_ref().map_or((None, None, None), |(_, r)| (r.quota, r.watchers, r.memory));
+        let [size, in_use] = [status.db_size, status.db_size_in_use].map(|bytes| Some(bytes.0 as f64));
+        let values = [size, in_use, quota, rate, fsync, commit, rtt, watchers, memory];
+        self.unsaved.push(Sample { at, member: name, values });
+        member.points.push_back(Point { at, db_size: status.db_size.0, latencies });
+        member.reading = reading.or(member.reading.take());
+        latencies
+    }
+
+    pub fn note_election(&mut self, at: Timestamp) {
+        self.elections.retain(|earlier| within(HOUR, *earlier, at));
+        self.elections.push(at);
+    }
+
+    pub fn recent(&self, now: Timestamp) -> Recent {
+        Recent {
+            members: self.members.iter().filter_map(|(id, member)| member.recent(*id, now)).collect(),
+            elections: self.elections.iter().filter(|at| within(HOUR, **at, now)).count() as u32,
+        }
+    }
+}
+
+fn within(millis: i64, at: Timestamp, now: Timestamp) -> bool {
+    at.plus_millis(millis) > now
+}
+
+impl Member {
+    fn recent(&self, id: MemberId, now: Timestamp) -> Option<RecentMember> {
+        let points = || self.points.iter().rev().take_while(|point| within(LATENCY_WINDOW, point.at, now));
+        points().next()?;
+        // A minute without observations sorts lowest, so that one slow fsync on an idle member is not the median.
+        let median = |index: usize| {
+            let mut values: Vec<Option<u32>> = points().map(|point| point.latencies[index]).collect();
+            values.sort_unstable();
+            values[(values.len() - 1) / 2]
+        };
+        Some(RecentMember {
+            id,
+            fsync_micros: median(0),
+            commit_micros: median(1),
+            peer_rtt_micros: median(2),
+            growth: self.growth(),
+            quota: self.reading.as_ref().and_then(|(_, reading)| reading.quota).map(|bytes| bytes as u64),
+        })
+    }
+
+    /// The lower rate of the two halves of the last hour, so that a single import is not extrapolated.
+    fn growth(&self) -> Option<f64> {
+        let (first, middle, last) =
+            (self.points.front()?, self.points.get(self.points.len() / 2)?, self.points.back()?);
+        let rate = |from: &Point, to: &Point| {
+            to.db_size.saturating_sub(from.db_size) as f64 * 1000.0 / to.at.since(from.at).max(1) as f64
+        };
+        let growth = rate(first, middle).min(rate(middle, last));
+        (last.at.since(first.at) >= GROWTH_WINDOW && growth > 0.0).then_some(growth)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{fixtures::member_status, history::Metric, wide::Wide};
+
+    /// One sample per minute, from the database size and the total numbers of fast and slow fsyncs.
+    fn sampled(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> (Samples, Timestamp) {
+        let (mut samples, start, mut at) = (Samples::default(), Instant::now(), Timestamp(0));
+        for (minute, (size, fast, slow)) in (0_u32..).zip(minutes) {
+            let (name, all) = ("etcd_disk_wal_fsync_duration_seconds_bucket", fast + slow);
+            let text = format!(
+                "{name}{{le=\"0.001\"}} {fast}\n{name}{{le=\"1\"}} {all}\n{name}{{le=\"+Inf\"}} {all}\n\
+                 grpc_server_started_total{{grpc_service=\"etcdserverpb.KV\"}} {}\n\
+                 etcd_server_quota_backend_bytes 2.147483648e+09\n",
+                minute * 120
+            );
+            let reading = (start + Duration::from_secs(60) * minute, Reading::parse(&text));
+            at = Timestamp(i64::from(minute) * MINUTE);
+            let status = MemberStatus { db_size: Wide(size), ..member_status() };
+            samples.note_member(at, MemberId(1), "m1".into(), &status, Some(reading));
+        }
+        (samples, at)
+    }
+
+    fn summary(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> RecentMember {
+        let (samples, now) = sampled(minutes);
+        samples.recent(now).members.remove(0)
+    }
+
+    #[test]
+    fn rates_need_two_readings_and_sizes_need_none() {
+        let (mut samples, at) = sampled([(7, 0, 0), (8, 100, 0)]);
+        samples.note_member(at, MemberId(1), "m1".into(), &member_status(), None);
+        let values = |metric: Metric| samples.unsaved.iter().map(|s| s.values[metric as usize]).collect::<Vec<_>>();
+        assert_eq!(values(Metric::RequestsPerSecond), [None, Some(2.0), None]);
+        assert_eq!(values(Metric::WalFsyncP99Seconds), [None, Some(0.00099), None]);
+        assert_eq!(values(Metric::QuotaBytes), [Some(2_147_483_648.0), Some(2_147_483_648.0), None]);
+        assert!(values(Metric::DbSizeBytes).iter().all(Option::is_some));
+    }
+
+    #[test]
+    fn only_sustained_latency_and_growth_count() {
+        assert_eq!(summary((0..9).map(|n| (0, n * 100, u64::from(n == 8) * 100))).fsync_micros, Some(990));
+        assert!(summary((0..9).map(|n| (0, 0, n * 100))).fsync_micros > Some(900_000));
+        assert_eq!(summary((0..100).map(|n| (n * 6000, 0, 0))).growth, Some(100.0));
+        assert_eq!(summary((0..5).map(|n| (n * 6000, 0, 0))).growth, None, "too short");
+        assert_eq!(summary((0..30).map(|n| (if n > 20 { 1 << 30 } else { 0 }, 0, 0))).growth, None, "one import");
+    }
+
+    #[test]
+    fn old_samples_and_elections_expire() {
+        let (mut samples, now) = sampled((0..100).map(|_| (0, 0, 0)));
+        assert_eq!(samples.members[&MemberId(1)].points.len(), 60);
+        samples.note_election(now);
+        assert_eq!(samples.recent(now).elections, 1);
+        assert_eq!(samples.recent(now.plus_millis(HOUR)), Recent::default());
+    }
+}

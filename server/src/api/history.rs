@@ -1,0 +1,42 @@
+//! Metric history.
+
+use crate::{
+    api::{
+        caller::{Caller, Id, Params},
+        problem::ApiProblem,
+    },
+    state::AppState,
+};
+use axum::{Json, extract::State};
+use quorate_core::permit::act;
+use quorate_domain::{
+    ClusterId, Scope,
+    history::{MetricHistory, MetricRange},
+};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+/// The time range.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RangeQuery {
+    /// Time range that ends now. The default is `1h`.
+    #[serde(default)]
+    #[param(inline)]
+    pub range: MetricRange,
+}
+
+/// Get the metric history of a cluster
+///
+/// Returns one series per member and metric, and the elections and operations in the range.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/metrics", tag = "clusters", params(("id" = ClusterId, Path), RangeQuery),
+    responses((status = 200, body = MetricHistory)))]
+pub async fn get_cluster_metrics(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+    Params(query): Params<RangeQuery>,
+) -> Result<Json<MetricHistory>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.history.metrics(&permit, query.range).await?))
+}

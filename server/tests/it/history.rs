@@ -1,0 +1,35 @@
+//! Metric history of a real cluster, over HTTP.
+
+use crate::{
+    keys::Keys,
+    support::{outcome, until},
+};
+use quorate_domain::Role;
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+
+fn values(history: &Value, metric: &str) -> Vec<Value> {
+    let series = history["series"].as_array().expect("series").iter().find(|series| series["metric"] == metric);
+    series.and_then(|series| series["values"].as_array()).cloned().unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_are_sampled_without_a_browser_and_missing_data_is_null() {
+    let keys = Keys::of(1).await;
+    let read = async |range: &str| keys.get("/metrics", &[("range", range)]).await;
+    let sampled = async || values(&read("1h").await, "memory_bytes").last().is_some_and(Value::is_number);
+    until("the first sample is taken", sampled).await;
+    for (range, points) in [("1h", 60), ("6h", 360), ("24h", 288), ("7d", 168), ("30d", 720)] {
+        let history = read(range).await;
+        let quota = values(&history, "quota_bytes");
+        assert_eq!((quota.len(), quota[points - 1].as_f64()), (points, Some(2_147_483_648.0)), "{range}");
+        assert!(quota[..points - 1].iter().all(Value::is_null), "{range}: {quota:?}");
+        assert_eq!(history["series"][0]["member"], "m0");
+        let marks = history["marks"].as_array().expect("marks");
+        assert!(marks.iter().any(|mark| mark["operation"].is_string()), "the adoption is marked: {marks:?}");
+    }
+    let (status, problem) = outcome(keys.asked(Role::Viewer, Method::GET, "/metrics", &[("range", "1y")])).await;
+    assert!(status.is_client_error() && problem.to_string().contains("30d"), "{status} {problem}");
+    let unknown = outcome(keys.request(Role::Viewer, Method::GET, "/clusters/c-none/metrics")).await;
+    assert_eq!(unknown.0, StatusCode::NOT_FOUND);
+}
