@@ -14,6 +14,7 @@ pub mod connect;
 pub mod console_backup;
 pub mod etcd_auth;
 pub mod etcd_conf;
+pub mod etcd_settings;
 pub mod findings;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixtures;

@@ -30,6 +30,7 @@ pub mod runbook;
 pub mod shell;
 pub mod steps;
 pub mod survivor;
+mod upgrade_clients;
 
 // The engine suite shares a file with the integration tests.
 #[cfg(test)]
