@@ -7,10 +7,12 @@ mod urls;
 pub use urls::{UpdateUrlsParams, listen_urls};
 
 use crate::{
+    etcd_settings,
     ids::{ClusterId, HostId, MemberId},
     install::{BinarySource, InstallMember, check_download_url, check_members, check_times, in_range},
     names,
     problem::FieldError,
+    version::Version,
     wide::Wide,
 };
 use serde::{Deserialize, Serialize};
@@ -146,6 +148,10 @@ pub struct ClusterSettings {
     /// `log-level`: debug, info, warn, error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_level: Option<String>,
+    /// Any other settings of the cluster's etcd version, by flag name and in flag syntax: `{"max-request-bytes": "10485760"}`.
+    /// An empty value removes the setting.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub flags: BTreeMap<String, String>,
 }
 
 impl ClusterSettings {
@@ -171,6 +177,9 @@ impl ClusterSettings {
         let known = ["debug", "info", "warn", "error"];
         let level = self.log_level.as_deref().is_none_or(|level| known.contains(&level));
         check("log_level", if level { Ok(()) } else { Err(format!("Use one of {}", known.join(", "))) });
+        for (name, _) in self.named().into_iter().filter(|(name, _)| self.flags.contains_key(*name)) {
+            check("flags", Err(format!("{name} is given twice. Remove one of the values")));
+        }
         if *self == Self::default() {
             check("settings", Err("Change at least one setting".into()));
         }
@@ -203,8 +212,22 @@ impl ClusterSettings {
         })
     }
 
-    /// The settings to change, by etcd's flag names.
-    pub fn flags(&self) -> Vec<(&'static str, String)> {
+    /// The settings to change, by etcd's flag names. `None` removes a setting.
+    pub fn changes(&self) -> Vec<(&str, Option<String>)> {
+        let mut changes: Vec<_> = self.named().into_iter().map(|(name, value)| (name, Some(value))).collect();
+        changes
+            .extend(self.flags.iter().map(|(name, value)| (name.as_str(), (!value.is_empty()).then(|| value.clone()))));
+        changes
+    }
+
+    /// The problems of [`Self::flags`] on a cluster that runs `version`.
+    pub fn check_flags(&self, version: Version) -> Vec<FieldError> {
+        let problems = self.flags.iter().filter_map(|(name, value)| etcd_settings::check(name, value, version).err());
+        problems.map(|message| FieldError { field: "flags".into(), message }).collect()
+    }
+
+    /// The settings that have a field of their own.
+    fn named(&self) -> Vec<(&'static str, String)> {
         let number = |key, value: Option<u64>| value.map(|n| (key, n.to_string()));
         let text = |key, value: Option<&str>| value.map(|t| (key, t.to_owned()));
         // Off is a retention of 0 whatever the mode.
@@ -332,7 +355,7 @@ mod tests {
         let right =
             ClusterSettings { auto_compaction_hours: Some(0), snapshot_count: Some(5000), ..Default::default() };
         assert_eq!(right.validate(), []);
-        let keys: Vec<&str> = right.flags().into_iter().map(|(key, _)| key).collect();
+        let keys: Vec<&str> = right.changes().into_iter().map(|(key, _)| key).collect();
         assert_eq!(keys, ["auto-compaction-mode", "auto-compaction-retention", "snapshot-count"]);
     }
 

@@ -48,6 +48,18 @@ impl PatroniNode {
     }
 }
 
+/// The advice for a node that [skips the login](PatroniNode::skips_login).
+pub const LOGIN_FIX: &str = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1 or later";
+
+/// The names of `nodes` with their versions.
+pub fn listed<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
+    let describe = |PatroniNode { name, version }: &PatroniNode| match version {
+        Some(version) => format!("{name} (Patroni {version})"),
+        None => format!("{name} (unknown Patroni version)"),
+    };
+    nodes.into_iter().map(describe).collect::<Vec<_>>().join(", ")
+}
+
 /// Whether this etcd release requires a login for member lists and lease renewal when authentication is enabled.
 pub fn etcd_requires_login(etcd: Version) -> bool {
     match (etcd.major, etcd.minor) {

@@ -75,6 +75,23 @@ impl MemberClient {
         Ok(scopes)
     }
 
+    /// Each scope of [`Self::patroni_scopes`] with its running nodes.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn patroni_clusters(
+        &self,
+        namespaces: &[String],
+        deadline: Duration,
+    ) -> Result<Vec<(PatroniScope, Vec<PatroniNode>)>, EtcdError> {
+        let mut clusters = Vec::new();
+        for scope in self.patroni_scopes(namespaces, deadline).await? {
+            let nodes = self.patroni_nodes(&scope, deadline).await?;
+            clusters.push((scope, nodes));
+        }
+        Ok(clusters)
+    }
+
     /// The running nodes of a scope.
     ///
     /// # Errors

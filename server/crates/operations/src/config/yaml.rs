@@ -7,7 +7,7 @@ use yaml_serde::Value;
 const CLIENT: &str = "client-transport-security";
 const PEER: &str = "peer-transport-security";
 /// The TLS settings are nested: key, flag for clients, flag for peers.
-const TLS: [(&str, &str, &str); 9] = [
+const TLS: [(&str, &str, &str); 10] = [
     ("cert-file", "cert-file", "peer-cert-file"),
     ("key-file", "key-file", "peer-key-file"),
     ("client-cert-file", "client-cert-file", "peer-client-cert-file"),
@@ -17,7 +17,10 @@ const TLS: [(&str, &str, &str); 9] = [
     ("auto-tls", "auto-tls", "peer-auto-tls"),
     ("allowed-cn", "client-cert-allowed-cn", "peer-cert-allowed-cn"),
     ("allowed-hostname", "client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
+    ("skip-client-san-verification", "skip-client-san-verification", "peer-skip-client-san-verification"),
 ];
+/// The only top-level key that differs from its flag: key, flag.
+const CATCH_UP: (&str, &str) = ("experimental-snapshot-catch-up-entries", "experimental-snapshot-catchup-entries");
 /// Strings whose values can look like a number or a boolean.
 const STRINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compaction-retention", "proxy"];
 /// Comma-separated as flags, sequences in YAML.
@@ -38,6 +41,9 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     // etcd ignores a TLS setting outside its section.
     let flat = top.iter().filter(|(key, _)| ![CLIENT, PEER].contains(&key.as_str()) && nested(key).is_none());
     let mut settings: BTreeMap<String, String> = flat.map(|(key, value)| (key.clone(), flatten(value))).collect();
+    if let Some(value) = settings.remove(CATCH_UP.0) {
+        settings.insert(CATCH_UP.1.into(), value);
+    }
     for (key, client, peer) in TLS {
         for (section, name) in [(CLIENT, client), (PEER, peer)] {
             settings.extend(top.get(section).and_then(|keys| keys.get(key)).map(|value| (name.into(), flatten(value))));
@@ -112,6 +118,9 @@ fn without_comment(value: &str) -> &str {
 
 /// Sets or removes a setting.
 pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
+    if name == CATCH_UP.1 {
+        return edit(&edit_in(text, 0..text.len(), "", name, None), CATCH_UP.0, value);
+    }
     let Some((section, key)) = nested(name) else { return edit_in(text, 0..text.len(), "", name, value) };
     let Some(entry) = entries(text, 0..text.len()).into_iter().rfind(|entry| entry.key == section) else {
         let text = insert_line(text, text.len(), &format!("{section}:"));
@@ -184,6 +193,7 @@ mod tests {
             ("x: 1", "snapshot-count", "5", "x: 1\nsnapshot-count: 5\n"),
             ("", "auto-compaction-retention", "0", "auto-compaction-retention: '0'\n"),
             ("initial-cluster: >\n  a=x,\n  b=y\n\nx: 1\n", "initial-cluster", "c=z", "initial-cluster: c=z\n\nx: 1\n"),
+            ("", CATCH_UP.1, "9", "experimental-snapshot-catch-up-entries: 9\n"),
             ("log-outputs:\n- a\n", "log-outputs", "b,c", "log-outputs: ['b', 'c']\n"),
         ] {
             assert_eq!(edit(before, name, Some(value)), after);

@@ -1,21 +1,29 @@
-//! Changes settings that all members share, once: written on every host, then members restart one at a time, because etcd
-//! reads them at its start only.
+//! Changes settings that all members share. Members restart one at a time, because etcd reads its settings only at startup.
 
 use crate::{
-    config::Change,
+    config::{Change, FileRole, MemberConfig},
     context::Planner,
-    effect::ClusterUpdate,
+    effect::{ClusterUpdate, Run},
     error::PlanError,
-    membership::{self, PlanningContext},
+    membership::{self, PlanningContext, Seat},
     plan::{Lane, Plan, Step},
     steps::Part,
 };
 use quorate_domain::{
-    membership::SettingsParams,
+    etcd_settings,
+    membership::{ClusterSettings, SettingsParams},
     operation::OperationKind,
     plan::{Check, Verdict},
+    wide::Wide,
 };
 
+const DEFAULT_QUOTA: u64 = 2 << 30;
+/// Settings and values that etcd accepts, but that put data or clients at risk.
+const RISKS: [(&str, &str, &str); 3] = [
+    ("unsafe-no-fsync", "true", "With unsafe-no-fsync, a power failure loses acknowledged writes."),
+    ("enable-grpc-gateway", "false", "Patroni and other clients of the JSON API need the gRPC gateway."),
+    ("strict-reconfig-check", "false", "etcd will accept membership changes that cause quorum loss."),
+];
 const KIND: OperationKind = OperationKind::EditSettings;
 
 pub(super) async fn plan(planner: &Planner, mut params: SettingsParams) -> Result<Plan, PlanError> {
@@ -29,15 +37,18 @@ pub(super) async fn plan(planner: &Planner, mut params: SettingsParams) -> Resul
 }
 
 fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, PlanError> {
-    for (seat, config) in scene.seats.iter().filter_map(|seat| Some((seat, seat.config.as_ref().ok()?))) {
-        let checked = params.settings.check_times_of(&seat.name(), config.settings());
-        checked.map_err(|error| PlanError::Invalid(vec![error]))?;
+    let errors = params.settings.check_flags(scene.version());
+    if !errors.is_empty() {
+        return Err(PlanError::Invalid(errors));
     }
-    let changes: Vec<Change> = params.settings.flags().into_iter().map(|(name, value)| (name, Some(value))).collect();
+    let changes = params.settings.changes();
     let what: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
     let title = format!("{}: change {}", scene.record.name, what.join(", "));
     let mut plan = super::done(KIND, scene, title, params)?;
-    let full = params.settings.quota.is_some_and(|quota| quota.0 > scene.record.quota.0)
+    let quota = changes.iter().find(|(name, _)| *name == "quota-backend-bytes");
+    let quota =
+        quota.map(|(_, value)| Wide(value.as_ref().and_then(|value| value.parse().ok()).unwrap_or(DEFAULT_QUOTA)));
+    let full = quota.is_some_and(|quota| quota.0 > scene.record.quota.0)
         && membership::only_alarms(scene, |alarm| alarm.name == "NOSPACE");
     if full {
         let why = "A higher quota provides more space. Disarm the alarm afterwards";
@@ -47,11 +58,19 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
     let (target, down, outage) = (scene.target(), scene.down(), membership::restart_is_an_outage(scene, 0));
     let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
     for seat in scene.leader_last(|_| true) {
-        match membership::set(seat, &changes, "write_settings", &params.token) {
+        let own = match &seat.config {
+            Ok(config) => changes_for(&seat.name(), config, &params.settings)?,
+            Err(_) => changes.clone(),
+        };
+        match membership::set(seat, &own, "write_settings", &params.token) {
             Ok(None) => {}
             Ok(Some(lane)) => {
-                restarts.push(membership::restart_step(&target, &down, seat, lane.place.clone(), outage));
-                lanes.push(lane);
+                if params.settings.flags.is_empty() {
+                    restarts.push(membership::restart_step(&target, &down, seat, lane.place.clone(), outage));
+                    lanes.push(lane);
+                } else {
+                    restarts.push(write_and_restart(scene, seat, lane));
+                }
                 plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
                 plan.checks.push(membership::restart_ruling(scene, seat));
             }
@@ -61,9 +80,16 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
             }
         }
     }
-    plan.steps.push(Step::of("write_settings", "Write the settings on every member", lanes));
+    if params.settings.flags.is_empty() {
+        plan.steps.push(Step::of("write_settings", "Write the settings on every member", lanes));
+        plan.warnings.push(
+            "A rollback restores the configuration files. Members that have already restarted keep the new settings \
+             until their next restart."
+                .into(),
+        );
+    }
     plan.steps.extend(restarts);
-    if let Some(quota) = params.settings.quota {
+    if let Some(quota) = quota {
         let note = ClusterUpdate::quota;
         let part = Part { actions: vec![note(quota)], undo: vec![note(scene.record.quota)] };
         plan.steps.push(Step::of(
@@ -76,21 +102,63 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
         true => membership::agreement_step(&target, &down),
         false => membership::verify_step(&target, &down, &scene.learners(), &params.token),
     });
-    plan.warnings.push(
-        "A rollback restores the configuration files. Members that have already restarted keep the new settings \
-     until their next restart."
-            .into(),
-    );
+    let risks =
+        RISKS.iter().filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));
+    plan.warnings.extend(risks.map(|(_, _, risk)| (*risk).to_owned()));
     plan.confirm = outage.then(|| scene.record.name.clone());
     plan.expected_seconds = 4 * u32::try_from(scene.seats.len()).unwrap_or(1);
     Ok(plan)
+}
+
+/// The changes in the syntax of the member's configuration.
+///
+/// # Errors
+/// The member would ignore a setting, or would not start with it.
+fn changes_for<'s>(
+    member: &str,
+    config: &MemberConfig,
+    settings: &'s ClusterSettings,
+) -> Result<Vec<Change<'s>>, PlanError> {
+    settings.check_times_of(member, config.settings()).map_err(|error| PlanError::Invalid(vec![error]))?;
+    let (mut changes, file) = (settings.changes(), config.main_file());
+    let mut after = config.settings().clone();
+    for (name, value) in &mut changes {
+        if let (Some(value), Some(setting), FileRole::Yaml) = (value.as_mut(), etcd_settings::find(name), file.role) {
+            if !setting.in_yaml {
+                let message = format!("Cannot set {name} on {member}: etcd does not read it from {}", file.path);
+                return Err(PlanError::field("flags", message));
+            }
+            *value = setting.value.in_yaml(value);
+        }
+        after.remove(*name);
+        after.extend(value.clone().map(|value| ((*name).to_owned(), value)));
+    }
+    etcd_settings::check_together(&after).map_err(|why| PlanError::field("flags", format!("{member}: {why}")))?;
+    Ok(changes)
+}
+
+/// Only etcd can validate some values. Each member is therefore changed right before its restart, so that a rejected value
+/// reaches one member at most, and the rollback restarts the member with its old files.
+fn write_and_restart(scene: &PlanningContext, seat: &Seat, write: Lane) -> Step {
+    let target = scene.target();
+    let guard = membership::before_restart(&target, seat, membership::restart_is_an_outage(scene, 0));
+    let mut restart = membership::restarted(&target, &scene.down(), seat);
+    restart.insert(0, Run::new(["systemctl", "reset-failed", &seat.layout().unit]).also_ok(1).into());
+    // The last rollback action removes the marker of `undo_unless`.
+    let (restore, unmark) = write.undo.split_at(write.undo.len().saturating_sub(1));
+    let undo = [restore, &guard, &restart, unmark].concat();
+    let mut step = membership::restart_of(seat, write.place, [guard, write.actions, restart].concat());
+    step.title = format!("Write the settings and restart {}", seat.name());
+    if let Some(lane) = step.lanes.first_mut() {
+        (lane.undo, lane.undo_unless) = (undo, write.undo_unless);
+    }
+    step
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
     use crate::{effect::Effect, membership::sample};
-    use quorate_domain::{membership::ClusterSettings, wide::Wide};
 
     /// Three members get another quota.
     pub(crate) fn sample_plan() -> Plan {
@@ -145,6 +213,27 @@ pub(crate) mod tests {
         let mut enough = with("NOSPACE");
         enough.record.quota = Wide(4 << 30);
         assert!(!plan_of(&enough).startable(), "it would be as full as before");
+    }
+
+    #[test]
+    fn other_settings_are_written_in_the_syntax_of_the_file_and_one_member_at_a_time() {
+        let scene = sample::scene(3, &[]);
+        let plan = |name: &str, value: &str| {
+            let settings =
+                ClusterSettings { flags: [(name.into(), value.into())].into(), ..ClusterSettings::default() };
+            compose(&scene, &SettingsParams { cluster: scene.record.id.clone(), settings, token: "tok".into() })
+        };
+        let steps = plan("grpc-keepalive-timeout", "30s").expect("a plan").steps;
+        let keys: Vec<&str> = steps.iter().map(|step| step.key.as_str()).collect();
+        assert_eq!(keys, ["restart_lab2", "restart_lab3", "restart_lab1", "verify"]);
+        let written = serde_json::to_string(&steps[0].lanes[0].actions).expect("json");
+        assert!(written.contains("grpc-keepalive-timeout: 30000000000"), "{written}");
+        let quota = plan("quota-backend-bytes", "17179869184").expect("a plan");
+        assert!(quota.steps.iter().any(|step| step.key == "record"));
+        for (name, value) in [("socket-reuse-port", "true"), ("heartbeat-interval", "500"), ("log-format", "json")] {
+            let Err(PlanError::Invalid(errors)) = plan(name, value) else { panic!("{name} is accepted") };
+            assert_eq!(errors[0].field, "flags");
+        }
     }
 
     #[test]

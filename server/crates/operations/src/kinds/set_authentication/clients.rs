@@ -3,7 +3,7 @@
 use quorate_domain::{
     etcd_auth::{EtcdAuth, ROOT},
     keys::Key,
-    patroni::{PatroniNode, PatroniScope, etcd_requires_login},
+    patroni::{LOGIN_FIX, PatroniNode, PatroniScope, etcd_requires_login, listed},
     plan::{Check, Verdict},
     version::Version,
 };
@@ -21,11 +21,7 @@ pub(super) struct Clients {
 
 impl Clients {
     pub async fn read(client: &MemberClient, namespaces: &[String]) -> Result<Self, EtcdError> {
-        let mut patroni = Vec::new();
-        for scope in client.patroni_scopes(namespaces, DEADLINE).await? {
-            let nodes = client.patroni_nodes(&scope, DEADLINE).await?;
-            patroni.push((scope, nodes));
-        }
+        let patroni = client.patroni_clusters(namespaces, DEADLINE).await?;
         let end = RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes());
         let count =
             client.range(&Range { end, count_only: true, ..Range::of(KUBERNETES_PREFIX) }, DEADLINE).await?.count;
@@ -49,14 +45,6 @@ impl Clients {
         }));
         checks
     }
-}
-
-fn listed<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
-    let describe = |PatroniNode { name, version }: &PatroniNode| match version {
-        Some(version) => format!("{name} (Patroni {version})"),
-        None => format!("{name} (unknown Patroni version)"),
-    };
-    nodes.into_iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 fn patroni_login(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -> Check {
@@ -83,8 +71,7 @@ fn patroni_version(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -
     } else {
         format!("{old}: works with authentication on etcd {etcd}, but fails from etcd 3.5.28 and 3.6.9 on")
     };
-    let advice = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1 or later";
-    (!old.is_empty()).then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, answer, advice))
+    (!old.is_empty()).then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, answer, LOGIN_FIX))
 }
 
 #[cfg(test)]

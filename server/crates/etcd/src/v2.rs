@@ -1,0 +1,43 @@
+//! The keys of the v2 store, which etcd 3.6 removes.
+
+use crate::{client::MemberClient, http};
+use serde::Deserialize;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The contents of a v2 store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct V2Store {
+    /// The keys, without directories.
+    pub keys: Vec<String>,
+    /// Whether anything is left, even an empty directory. etcd 3.6 does not start with such a store.
+    pub used: bool,
+}
+
+#[derive(Deserialize)]
+struct Listing {
+    node: Node,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Node {
+    key: String,
+    dir: bool,
+    nodes: Vec<Node>,
+}
+
+impl Node {
+    fn into_keys(self) -> Vec<String> {
+        if self.dir { self.nodes.into_iter().flat_map(Self::into_keys).collect() } else { vec![self.key] }
+    }
+}
+
+impl MemberClient {
+    /// The v2 store, or `None` if the v2 API is disabled, requires a login, or returns too much data.
+    pub async fn v2_store(&self, deadline: Duration) -> Option<V2Store> {
+        let request = http::get(self.endpoint(), "/v2/keys?recursive=true&sorted=true");
+        let Listing { node } = serde_json::from_str(&timeout(deadline, request).await.ok()?.ok()?).ok()?;
+        Some(V2Store { used: !node.nodes.is_empty(), keys: node.into_keys() })
+    }
+}

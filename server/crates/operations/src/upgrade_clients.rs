@@ -1,0 +1,108 @@
+//! Checks for clients that an upgrade would break while etcd itself stays healthy.
+
+mod v2;
+mod v2_files;
+
+pub(crate) use v2::v2_data;
+
+use crate::{context::Planner, membership::PlanningContext};
+use quorate_domain::{
+    patroni::{LOGIN_FIX, PatroniNode, PatroniScope, etcd_requires_login, listed},
+    plan::{Check, Verdict},
+    version::Version,
+};
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(5);
+const PATRONI_VERSION: &str = "patroni_version";
+
+/// One check for each Patroni cluster. `path` has the releases that will run, without the current one.
+pub(crate) async fn patroni_checks(
+    planner: &Planner,
+    scene: &PlanningContext,
+    path: &[Version],
+    overridden: bool,
+) -> Vec<Check> {
+    // Another check reports a cluster that does not respond.
+    let Ok(seen) = &scene.seen else { return Vec::new() };
+    let read = async {
+        let client = planner.leader_client(&scene.target(), seen).await?;
+        let clusters = client.patroni_clusters(planner.inventory.patroni_namespaces(), DEADLINE).await;
+        // etcd 3.4 cannot report its authentication status.
+        let authenticated = client.auth_enabled().await.unwrap_or(client.login_user().is_some());
+        clusters.map(|clusters| (clusters, authenticated)).map_err(|error| error.to_string())
+    };
+    match read.await {
+        Ok((clusters, authenticated)) => {
+            let strict = path.iter().copied().find(|etcd| authenticated && etcd_requires_login(*etcd));
+            let check = |(scope, nodes): (PatroniScope, Vec<PatroniNode>)| patroni_check(&scope, &nodes, strict);
+            clusters.into_iter().map(check).map(|check| unless_overridden(check, overridden)).collect()
+        }
+        Err(why) => {
+            let answer = format!("cannot read Patroni's keys: {why}");
+            vec![Check::new(PATRONI_VERSION, "", Verdict::Warn, answer, format!("If you use Patroni: {LOGIN_FIX}"))]
+        }
+    }
+}
+
+/// `strict` is the first release that will require a login for member lists and lease renewal.
+fn patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], strict: Option<Version>) -> Check {
+    let old = listed(nodes.iter().filter(|node| node.skips_login()));
+    let all = if nodes.is_empty() { "no running nodes".to_owned() } else { listed(nodes) };
+    let (verdict, answer) = match strict {
+        Some(etcd) if !old.is_empty() => (
+            Verdict::Fail,
+            format!("{old}: too old for authentication on etcd {etcd}. PostgreSQL would become read-only"),
+        ),
+        Some(etcd) if nodes.is_empty() || nodes.iter().any(|node| node.version.is_none()) => {
+            (Verdict::Warn, format!("{all}: cannot verify that Patroni supports authentication on etcd {etcd}"))
+        }
+        _ => (Verdict::Pass, all),
+    };
+    Check::new(PATRONI_VERSION, scope.name(), verdict, answer, LOGIN_FIX)
+}
+
+/// An overridden failure remains in the plan as a warning.
+fn unless_overridden(check: Check, overridden: bool) -> Check {
+    match (check.verdict, overridden) {
+        (Verdict::Fail, true) => {
+            Check { verdict: Verdict::Warn, answer: format!("overridden: {}", check.answer), ..check }
+        }
+        (Verdict::Fail, false) => {
+            let advice =
+                format!("{}. To proceed anyway, override the client checks (ignore_client_checks)", check.advice);
+            Check { advice, ..check }
+        }
+        _ => check,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_old_node_with_authentication_stops_the_plan() {
+        let scope = PatroniScope {
+            scope: "pg".into(),
+            namespace: "/service/".into(),
+            group: None,
+            ttl: 30,
+            retry_timeout: 10,
+            failsafe_mode: false,
+            leader: None,
+            initialized: true,
+        };
+        let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
+        let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5"), node("pg3", "")];
+        let strict = Some(Version::new(3, 5, 36));
+        let verdict = |nodes: &[PatroniNode], strict| patroni_check(&scope, nodes, strict).verdict;
+        assert_eq!([verdict(&nodes, None), verdict(&nodes[1..2], strict)], [Verdict::Pass; 2]);
+        assert_eq!([verdict(&nodes[1..], strict), verdict(&[], strict)], [Verdict::Warn; 2]);
+
+        let failed = unless_overridden(patroni_check(&scope, &nodes, strict), false);
+        assert_eq!(failed.verdict, Verdict::Fail);
+        assert!(failed.answer.starts_with("pg1 (Patroni 3.0.2): too old") && failed.advice.contains("4.1.1"));
+        assert_eq!(unless_overridden(failed, true).verdict, Verdict::Warn);
+    }
+}

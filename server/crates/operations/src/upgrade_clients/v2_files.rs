@@ -1,0 +1,61 @@
+//! Finds v2 keys in a member's files when the v2 API cannot list them. `etcdutl check v2store` names no keys, and older releases
+//! do not have it. The result is an estimate, because the WAL also records requests that failed and keys that have expired.
+
+use crate::config::MemberConfig;
+use quorate_etcd::V2Store;
+use quorate_remote::{Command, Host};
+use std::{collections::BTreeSet, time::Duration};
+
+/// Prints the keys of the newest Raft snapshot, which is JSON, and then the v2 requests in the WAL, which are protobuf messages with
+/// the method in field 2, the path in field 3 and the value in field 4. User keys are below `/1`, v2 users and roles below `/2`.
+const SCAN: &str = r#"export LC_ALL=C
+cd "$1/member/snap" || exit
+for snap in *.snap; do :; done
+if [ -f "$snap" ]; then
+  grep -aqP '"Path":"/(1|2/\w+)/' "$snap" && echo USED
+  grep -aoP '"Path":"/1\K/[^"]*(?=","CreatedIndex":\d+,"ModifiedIndex":\d+,"ExpireTime":"0001[^"]*","Value":"[^"])' "$snap" |
+    sed 's/^/PUT /'
+fi
+cat "$2"/*.wal | tr '\n' '\001' | tr -s '\000' '\n' |
+  grep -aoP '\x12(\x03PUT|\x04POST)\x1a..?/1/[ !#-~]+(?=".)|\x12\x06DELETE\x1a..?/1/[ !#-~]+(?=")' |
+  sed -E 's,^..(PUT|POST|DELETE).{2\,3}/1/,\1 /,' |
+  tac | awk '!seen[$0]++' | tac"#;
+
+/// The member's data directory and WAL directory.
+pub(super) fn directories(config: &MemberConfig, data_dir: &str) -> [String; 2] {
+    let wal = config.path("wal-dir").unwrap_or_else(|| format!("{data_dir}/member/wal"));
+    [data_dir.to_owned(), wal]
+}
+
+pub(super) async fn read(host: &Host, [data, wal]: &[String; 2]) -> Result<V2Store, String> {
+    let command = Command::script(SCAN, &[data, wal]).root().deadline(Duration::from_secs(30));
+    let output = host.run_ok(command).await.map_err(|error| error.to_string())?;
+    Ok(replay(&output.text()))
+}
+
+fn replay(requests: &str) -> V2Store {
+    let (mut keys, mut used) = (BTreeSet::<&str>::new(), false);
+    for line in requests.lines() {
+        used = true;
+        match line.split_once(' ') {
+            Some(("PUT" | "POST", key)) => drop(keys.insert(key)),
+            Some(("DELETE", path)) => {
+                keys.retain(|key| !key.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')));
+            }
+            _ => {}
+        }
+    }
+    V2Store { keys: keys.into_iter().map(str::to_owned).collect(), used }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_removes_the_key_and_its_children() {
+        let store = replay("USED\nPUT /a/b\nPUT /ab\nPUT /c\nDELETE /a\nDELETE /c\nPOST /queue\n");
+        assert_eq!(store, V2Store { keys: vec!["/ab".into(), "/queue".into()], used: true });
+        assert_eq!(replay(""), V2Store::default());
+    }
+}
