@@ -1,4 +1,5 @@
 // <metric-charts data-history="…"> draws a MetricHistory, as GET /api/v1/clusters/{id}/metrics returns it.
+// `data-view` identifies the cluster and the range.
 import uPlot from "./vendor/uplot/uPlot.esm.js";
 
 const HEIGHT = 200;
@@ -128,7 +129,7 @@ function draw(panel, chart, history, color) {
 }
 
 class MetricCharts extends HTMLElement {
-  static observedAttributes = ["data-history"];
+  static observedAttributes = ["data-history", "data-view"];
   #plots = [];
   #resized = new ResizeObserver(() => {
     for (const plot of this.#plots) plot.setSize({ width: plot.root.parentElement.clientWidth, height: HEIGHT });
@@ -146,10 +147,10 @@ class MetricCharts extends HTMLElement {
     this.#clear();
   }
 
-  attributeChangedCallback(_, before, after) {
+  attributeChangedCallback(name, before, after) {
     // A refresh would undo the user's zoom.
     const zoomed = this.#plots.some(({ scales: { x }, data: [times] }) => x.min > times[0] || x.max < times.at(-1));
-    if (before !== null && before !== after && !zoomed) this.#render();
+    if (before !== null && before !== after && (name === "data-view" || !zoomed)) this.#render();
   }
 
   #clear() {

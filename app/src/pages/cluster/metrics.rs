@@ -58,6 +58,7 @@ fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {
             .boxed()
     };
     let links = RANGES.into_iter().map(link).collect_view();
+    let shown = format!("{id} {}", range.resolution().1);
     let (charts, live) = (RwSignal::new(charts), Live::get());
     Effect::new(move |_| {
         load_script();
@@ -72,7 +73,7 @@ fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {
             <ul class="labels" aria-label="Time range">{links}</ul>
             <p class="muted">"Times are in UTC. Dashed vertical lines mark elections; solid ones mark operations."</p>
         </div>
-        <metric-charts data-history={move || json()}></metric-charts>
+        <metric-charts data-history={move || json()} data-view=shown></metric-charts>
         <section class="panel" aria-label="Elections and operations">
             <h2>"Elections and operations"</h2>
             <ol class="timeline" tabindex="0" aria-label="Events, newest first">
