@@ -19,6 +19,7 @@ contents:
   - { src: files/completions/quorate.fish, dst: /usr/share/fish/vendor_completions.d/quorate.fish }
   - { src: files/completions/_quorate, dst: /usr/share/zsh/vendor-completions/_quorate, packager: deb }
   - { src: files/completions/_quorate, dst: /usr/share/zsh/site-functions/_quorate, packager: rpm }
+  - { src: files/prometheus-rules.yml, dst: /usr/share/quorate/prometheus-rules.yml }
   - { src: files/CHANGELOG.md, dst: /usr/share/doc/quorate/CHANGELOG.md }
   - { src: files/LICENSE, dst: /usr/share/doc/quorate/copyright, packager: deb }
   - { src: files/LICENSE, dst: /usr/share/licenses/quorate/LICENSE, type: license, packager: rpm }

@@ -25,7 +25,7 @@ cd "$stage"
 mkdir files packages
 cp "$TOP"/server/package/{nfpm.yaml,postinstall.sh,preremove.sh,postremove.sh} .
 install --strip "$binary" files/quorate
-install -m 0644 "$TOP"/{LICENSE,CHANGELOG.md,server/package/quorate.toml} files
+install -m 0644 "$TOP"/{LICENSE,CHANGELOG.md,server/package/{quorate.toml,prometheus-rules.yml}} files
 "$binary" package-docs files
 gzip -9n files/man1/*.1
 "$binary" unit >files/quorate.service

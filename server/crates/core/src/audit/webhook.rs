@@ -1,4 +1,4 @@
-//! Audit rows for a webhook. Invariant: a batch goes to the one URL that was configured, redirects are not followed, and what its
+//! HTTP delivery of audit records and notifications. Invariant: a batch goes to the one URL that was configured, redirects are not followed, and what its
 //! receiver answers is judged by the status alone. The signature covers the moment and every byte, so that nobody else can make
 //! a batch, and an old one that is played again shows its age.
 //!
@@ -12,18 +12,18 @@ use crate::{
 };
 use hmac::{Hmac, Mac};
 use quorate_domain::{Problem, Timestamp, audit::AuditEvent};
-use reqwest::{Certificate, Client, redirect::Policy};
+use reqwest::{Certificate, Client, RequestBuilder, redirect::Policy};
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 use std::time::Duration;
 
 /// How long a receiver may take for a batch.
-const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 /// The header with the signature.
-const SIGNATURE: &str = "quorate-signature";
+pub(crate) const SIGNATURE: &str = "quorate-signature";
 
 /// A client for one place.
-pub(super) fn client(authorities: Option<&str>) -> Result<Client, Problem> {
+pub(crate) fn client(authorities: Option<&str>) -> Result<Client, Problem> {
     // reqwest comes without a provider of its own; whoever installed one before installed this one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let wrong = |_| failure("Cannot load the CA certificates");
@@ -48,6 +48,11 @@ pub(super) async fn send(
         .header("content-type", "application/x-ndjson")
         .header(SIGNATURE, signature(secret, now, &body))
         .body(body);
+    deliver(request).await
+}
+
+/// Sends a request and checks its status. The response body is ignored, because error pages often repeat the secret path.
+pub(crate) async fn deliver(request: RequestBuilder) -> Result<(), Problem> {
     match request.send().await {
         Ok(answer) if answer.status().is_success() => Ok(()),
         Ok(answer) if answer.status().is_redirection() => {
@@ -74,7 +79,7 @@ fn words(error: &reqwest::Error) -> String {
     text
 }
 
-fn signature(secret: &SecretString, now: Timestamp, body: &[u8]) -> String {
+pub(crate) fn signature(secret: &SecretString, now: Timestamp, body: &[u8]) -> String {
     let seconds = now.0.div_euclid(1000);
     // HMAC takes keys of any length.
     let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(secret.expose_secret().as_bytes()) else { return String::new() };

@@ -1,0 +1,179 @@
+//! The settings page that lists notification channels with the state of their deliveries.
+
+mod editor;
+
+use crate::{
+    components::{
+        badge::Tone,
+        button::{Button, Look},
+        dialog::open_while,
+        empty::empty_state,
+        icon::Icon,
+        load::load,
+        problem::ProblemBox,
+        sure::Sure,
+        table::{Cell, Column, DataTable, Row, RowAction},
+        task::Task,
+        toast::Toasts,
+    },
+    data::{Boxed, Data, memo},
+    pages::{page_head, settings},
+    rpc,
+};
+use editor::Editing;
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{ProblemKind, findings::Severity, notifications::Channel};
+use std::time::Duration;
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+const COLUMNS: [Column; 8] = [
+    Column::text("Name"),
+    Column::text("Type"),
+    Column::text("Destination"),
+    Column::text("Alerts"),
+    Column::text("State"),
+    Column::number("Pending"),
+    Column::text("Last delivery"),
+    Column::actions(),
+];
+
+/// The page.
+#[component]
+pub(crate) fn NotificationChannels() -> AnyView {
+    let data = Data::new(rpc::notifications::channels);
+    view! {
+        {page_head("Settings", ().into_any())}
+        {settings::tabs()}
+        {load(data, panel)}
+    }
+    .boxed()
+}
+
+fn row(channel: &Channel) -> Row {
+    let (tone, state) = match (channel.failing_since, channel.last_delivered_at) {
+        (Some(_), _) => (Tone::Bad, "failing"),
+        (None, Some(_)) => (Tone::Ok, "working"),
+        (None, None) => (Tone::Quiet, "untested"),
+    };
+    let settings = &channel.settings;
+    let severity = if settings.min_severity == Some(Severity::Critical) { "Critical" } else { "All" };
+    let alerts = match settings.labels.as_slice() {
+        [] => severity.to_owned(),
+        labels => format!("{severity} with {}", labels.join(" ")),
+    };
+    let action = |id, label| RowAction { id, label };
+    let cells = vec![
+        Cell::Text(channel.name.clone()),
+        Cell::Text(channel.kind.label().into()),
+        Cell::Mono(settings.target.clone()),
+        Cell::Text(alerts),
+        Cell::Badge { tone, text: state.into() },
+        Cell::count(channel.pending.into()),
+        channel.last_delivered_at.map_or(Cell::Empty, Cell::Ago),
+        Cell::Actions(vec![action("test", "Test"), action("edit", "Edit…"), action("delete", "Remove…")]),
+    ];
+    Row { key: channel.id.to_string(), cells }
+}
+
+fn last_error(channel: &Channel) -> Option<String> {
+    let since = channel.failing_since?.to_utc_text();
+    Some(format!("{} has been failing since {since}. {}", channel.name, channel.last_error))
+}
+
+fn panel(channels: Vec<Channel>) -> AnyView {
+    let channels = RwSignal::new(channels);
+    let (editing, deleting) = (RwSignal::new(None::<Editing>), RwSignal::new(None::<Channel>));
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let reload = move || {
+        spawn_local(async move {
+            if let Ok(all) = rpc::notifications::channels().await {
+                let _ = channels.try_set(all);
+            }
+        });
+    };
+    Effect::new(move |_| {
+        if let Ok(timer) = set_interval_with_handle(reload, REFRESH_INTERVAL) {
+            on_cleanup(move || timer.clear());
+        }
+    });
+    let changed = Callback::new(move |()| reload());
+    let test = move |channel: Channel| {
+        task.run(move || {
+            let Channel { id, name, .. } = channel.clone();
+            async move {
+                toasts.say(format!("Sending a test notification to {name}"));
+                let sent = rpc::notifications::test_channel(id).await;
+                reload();
+                match sent {
+                    Ok(()) => toasts.say(format!("{name} accepted the test notification")),
+                    // The list shows the reason.
+                    Err(error) if error.0.kind == ProblemKind::Unreachable => {
+                        toasts.say(format!("The test of {name} failed"));
+                    }
+                    Err(error) => return Err(error),
+                }
+                Ok(())
+            }
+        });
+    };
+    let on_action = Callback::new(move |(key, action): (String, &'static str)| {
+        let channel = channels.with_untracked(|all| all.iter().find(|channel| channel.id.as_str() == key).cloned());
+        let Some(channel) = channel else { return };
+        match action {
+            "test" => test(channel),
+            "edit" => editing.set(Some(Editing(Some(channel)))),
+            _ => deleting.set(Some(channel)),
+        }
+    });
+    let rows = memo(move || channels.with(|all| all.iter().map(row).collect::<Vec<_>>()));
+    let errors = memo(move || channels.with(|all| all.iter().filter_map(last_error).collect::<Vec<_>>()));
+    let error_note = |text: String| view! { <div class="note tone-bad">{Icon::Bad.view()}<p>{text}</p></div> }.boxed();
+    let none = memo(move || channels.with(Vec::is_empty));
+    let list = move || {
+        if none.get() {
+            let text = "Alerts appear only in the console. Add a channel to send them by webhook, chat, email or Alertmanager.";
+            return empty_state("No notification channels", text, ().into_any());
+        }
+        view! { <DataTable caption="Notification channels" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()
+    };
+    let add = Callback::new(move |()| editing.set(Some(Editing(None))));
+    view! {
+        <section class="panel" aria-label="Notification channels">
+            <div class="panel-head">
+                <h2>"Notification channels"</h2>
+                <div class="page-actions"><Button label="Add channel" look=Look::Primary on_press=add/></div>
+            </div>
+            <ProblemBox problem=task.problem/>
+            {move || errors.get().into_iter().map(error_note).collect_view()}
+            {list}
+        </section>
+        {editor::dialog(editing, changed)}
+        {confirm_removal(deleting, changed)}
+    }
+    .boxed()
+}
+
+fn confirm_removal(deleting: RwSignal<Option<Channel>>, changed: Callback<()>) -> AnyView {
+    let (open, task, toasts) = (open_while(deleting), Task::new(), Toasts::get());
+    let title = Signal::derive(move || deleting.get().map(|c| format!("Remove {}?", c.name)).unwrap_or_default());
+    let remove = Callback::new(move |()| {
+        let Some(channel) = deleting.get_untracked() else { return };
+        task.run(move || {
+            let id = channel.id.clone();
+            async move {
+                rpc::notifications::delete_channel(id).await?;
+                toasts.say("Channel removed");
+                let _ = deleting.try_set(None);
+                changed.try_run(());
+                Ok(())
+            }
+        });
+    });
+    view! {
+        <Sure open=open title=title yes="Remove" task=task on_yes=remove>
+            <p>"The console deletes this channel's credentials and its pending notifications."</p>
+        </Sure>
+    }
+    .boxed()
+}

@@ -1,0 +1,172 @@
+//! The dialog that adds or edits a notification channel. An empty secret field keeps the stored value.
+
+use crate::{
+    components::{
+        dialog::{Dialog, open_while},
+        field::{CheckBox, Field, Select, TextArea},
+        form::{form, yes_or_cancel},
+        task::Task,
+        toast::Toasts,
+    },
+    data::{Boxed, memo},
+    rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    findings::Severity,
+    notifications::{Channel, ChannelKind, ChannelRequest},
+};
+
+/// The channel in the dialog; none for a new channel.
+#[derive(Clone)]
+pub(super) struct Editing(pub Option<Channel>);
+
+pub(super) fn dialog(editing: RwSignal<Option<Editing>>, changed: Callback<()>) -> AnyView {
+    let open = open_while(editing);
+    let title = Signal::derive(move || match editing.get() {
+        Some(Editing(Some(channel))) => format!("Edit {}", channel.name),
+        _ => "Add a notification channel".to_owned(),
+    });
+    let content = move || editing.get().map(|Editing(channel)| untrack(|| editor(channel, open, changed)));
+    view! { <Dialog open=open title=title>{content}</Dialog> }.boxed()
+}
+
+#[derive(Clone, Copy)]
+struct Secret {
+    typed: RwSignal<String>,
+    stored: bool,
+    remove: RwSignal<bool>,
+}
+
+impl Secret {
+    fn new(stored: bool) -> Self {
+        Self { typed: RwSignal::new(String::new()), stored, remove: RwSignal::new(false) }
+    }
+
+    fn value(self) -> Option<String> {
+        Some(self.typed.get_untracked()).filter(|typed| !typed.is_empty() || self.remove.get_untracked())
+    }
+
+    fn view(self, label: &'static str, name: &'static str, hint: &'static str, task: Task) -> AnyView {
+        let placeholder = if self.stored { "Unchanged" } else { "" };
+        let remove = self.stored.then(|| {
+            let label = format!("Remove the stored {}", label.to_lowercase());
+            view! { <CheckBox label=label name=format!("remove_{name}") value=self.remove/> }.into_any()
+        });
+        view! {
+            <Field label=label name=name kind="password" autocomplete="new-password" value=self.typed hint=hint placeholder=placeholder error=task.field(name)/>
+            {remove}
+        }
+        .into_any()
+    }
+}
+
+fn split(text: &str, separators: &[char]) -> Vec<String> {
+    text.split(separators).map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
+}
+
+fn editor(channel: Option<Channel>, open: RwSignal<bool>, changed: Callback<()>) -> AnyView {
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let (id, name, kind, stored) = channel.map(|c| (Some(c.id), c.name, c.kind, c.settings)).unwrap_or_default();
+    let exists = id.is_some();
+    let (labels, to) = (stored.labels.join(" "), stored.to.join(", "));
+    let [name, kind_label, url, labels, user, from, to, ca_certificate] =
+        [name, kind.label().into(), String::new(), labels, stored.user, stored.from, to, stored.ca_certificate]
+            .map(RwSignal::new);
+    let critical = RwSignal::new(stored.min_severity == Some(Severity::Critical));
+    let plaintext = RwSignal::new(stored.plaintext);
+    let (password, signing_secret) = (Secret::new(stored.has_password), Secret::new(stored.has_signing_secret));
+    let kind = memo(move || {
+        let label = kind_label.get();
+        ChannelKind::ALL.into_iter().find(|kind| kind.label() == label).unwrap_or_default()
+    });
+    let save = Callback::new(move |()| {
+        let kind = kind.get_untracked();
+        let mut request = ChannelRequest {
+            name: name.get_untracked(),
+            kind,
+            url: Some(url.get_untracked()).filter(|url| !url.is_empty()),
+            labels: split(&labels.get_untracked(), &[',', ' ']),
+            min_severity: critical.get_untracked().then_some(Severity::Critical),
+            user: user.get_untracked(),
+            password: password.value(),
+            signing_secret: signing_secret.value().filter(|_| kind == ChannelKind::Webhook),
+            ca_certificate: ca_certificate.get_untracked(),
+            ..ChannelRequest::default()
+        };
+        if kind == ChannelKind::Smtp {
+            request.from = from.get_untracked();
+            request.to = split(&to.get_untracked(), &[',']);
+            request.plaintext = plaintext.get_untracked();
+        }
+        let id = id.clone();
+        task.run(move || {
+            let (id, request) = (id.clone(), request.clone());
+            async move {
+                rpc::notifications::save_channel(id, request).await?;
+                toasts.say("Channel saved");
+                open.set(false);
+                changed.try_run(());
+                Ok(())
+            }
+        });
+    });
+    let kinds = ChannelKind::ALL.map(|kind| (kind.label().to_owned(), kind.label().to_owned())).to_vec();
+    let choice =
+        (!exists).then(|| view! { <Select label="Type" name="kind" value=kind_label options=kinds/> }.into_any());
+    let destination = move || {
+        let (example, hint) = match kind.get() {
+            ChannelKind::Webhook => {
+                ("https://hooks.example.net/quorate", "Receives one JSON document per notification.")
+            }
+            ChannelKind::Slack => ("https://hooks.slack.com/services/…", "The URL of an incoming webhook."),
+            ChannelKind::Smtp => ("smtp://mail.example.net:587", "smtp:// uses STARTTLS; smtps:// uses implicit TLS."),
+            ChannelKind::Alertmanager => ("http://alertmanager.example.net:9093", "The base URL of one instance."),
+        };
+        let placeholder = if exists { "Unchanged" } else { example };
+        let mail = (kind.get() == ChannelKind::Smtp).then(|| {
+            view! {
+                <CheckBox label="Unencrypted relay (no STARTTLS)" name="plaintext" value=plaintext/>
+                <Field label="Sender" name="from" value=from placeholder="quorate@example.net" error=task.field("from")/>
+                <Field label="Recipients" name="to" value=to hint="Comma-separated email addresses." error=task.field("to")/>
+            }
+            .into_any()
+        });
+        view! {
+            <Field label="URL" name="url" mono=true value=url placeholder=placeholder hint=hint error=task.field("url")/>
+            {mail}
+        }
+        .into_any()
+    };
+    let secrets = move || {
+        let hint = if kind.get() == ChannelKind::Smtp { "" } else { "Without a user, this is sent as a bearer token." };
+        let signing_hint = "Adds the Quorate-Signature header.";
+        let signing = (kind.get() == ChannelKind::Webhook)
+            .then(|| signing_secret.view("Signing secret", "signing_secret", signing_hint, task));
+        (password.view("Password", "password", hint, task), signing).into_any()
+    };
+    // Opened for an error in one of its fields, and never closed by the page.
+    let expanded = RwSignal::new(false);
+    let hidden_errors = ["password", "signing_secret", "ca_certificate"].map(|name| task.field(name));
+    Effect::new(move |_| {
+        if hidden_errors.iter().any(|error| error.with(Option::is_some)) {
+            expanded.set(true);
+        }
+    });
+    let fields = view! {
+        <Field label="Name" name="name" value=name error=task.field("name")/>
+        {choice}
+        {destination}
+        <Field label="Cluster labels" name="labels" mono=true value=labels placeholder="env=prod team=db" hint="Only clusters with all of these labels. Leave empty for all alerts." error=task.field("labels")/>
+        <CheckBox label="Critical alerts only" name="critical" value=critical/>
+        <details prop:open=move || expanded.get()>
+            <summary>"Authentication and TLS"</summary>
+            <div class="form">
+                <Field label="User" name="user" value=user/>
+                {secrets}
+                <TextArea label="CA certificate" name="ca_certificate" value=ca_certificate rows=3 hint="PEM. Leave empty to trust the system's CAs." error=task.field("ca_certificate")/>
+            </div>
+        </details>
+    };
+    form(task, save, fields.into_any(), yes_or_cancel("Save", task, open))
+}

@@ -1,0 +1,112 @@
+//! Notification channels and the delivery of alerts to them. URLs and credentials are never returned, logged or audited.
+
+mod delivery;
+mod email;
+mod message;
+mod settings;
+
+use crate::{
+    audit::AuditDraft,
+    context::area,
+    error::CoreError,
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    SecretId,
+    audit::AuditOutcome,
+    ids::ChannelId,
+    notifications::{Channel, ChannelRequest},
+};
+use settings::Secrets;
+use std::sync::{Mutex, OnceLock};
+use tokio::sync::Notify;
+
+area! {
+    /// Notification channels.
+    Notifications {}
+    state { workers: Mutex<delivery::Workers>, retry_now: Notify, http: OnceLock<reqwest::Client> }
+}
+
+impl Notifications {
+    /// All channels, by name.
+    pub async fn channels(&self, _permit: &Permit<act::ManageNotifications>) -> Result<Vec<Channel>, CoreError> {
+        Ok(self.store.channels().await?)
+    }
+
+    /// Creates a channel, or updates the channel `id`. Sends nothing, so a destination that is down can be saved.
+    ///
+    /// # Errors
+    /// `Invalid` at a field; `Conflict` at `name`; `NotFound`.
+    pub async fn save_channel(
+        &self,
+        permit: &Permit<act::ManageNotifications>,
+        id: Option<ChannelId>,
+        request: ChannelRequest,
+    ) -> Result<Channel, CoreError> {
+        let now = self.now();
+        // Begun first, so that no other request changes or deletes the channel after it is read.
+        let mut tx = self.store.begin().await?;
+        let (id, stored, action) = match id {
+            Some(id) => {
+                let (_, stored) = self.channel(&id).await?;
+                (id, Some(stored), "notification_channel.edit")
+            }
+            None => (ChannelId::from_random(self.random()), None, "notification_channel.create"),
+        };
+        let (name, kind) = (request.name.trim().to_owned(), request.kind);
+        let (settings, secrets) = settings::validate(request, stored)?;
+        let secret = (&SecretId::from_random(self.random()), &secrets.encode()?);
+        tx.put_channel(&id, &name, kind, &settings, secret, now).await?;
+        let severity = settings.min_severity.map_or("all", |severity| severity.name());
+        let labels = if settings.labels.is_empty() { "all".to_owned() } else { settings.labels.join(" ") };
+        let detail = format!("{} at {}; severity: {severity}; clusters: {labels}", kind.label(), settings.target);
+        AuditDraft::by(permit.actor(), action, &name).detail(&detail).write(&mut tx, now).await?;
+        tx.commit().await?;
+        self.retry_now.notify_waiters();
+        Ok(self.channel(&id).await?.0)
+    }
+
+    /// Deletes a channel and its pending notifications.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn delete_channel(
+        &self,
+        permit: &Permit<act::ManageNotifications>,
+        id: &ChannelId,
+    ) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        let name = tx.delete_channel(id).await?;
+        AuditDraft::by(permit.actor(), "notification_channel.delete", &name).write(&mut tx, self.now()).await?;
+        Ok(tx.commit().await?)
+    }
+
+    /// Sends a test message and records the result as the channel's state.
+    ///
+    /// # Errors
+    /// `NotFound`; `Unreachable` with the reason if the delivery failed.
+    pub async fn test_channel(
+        &self,
+        permit: &Permit<act::ManageNotifications>,
+        id: &ChannelId,
+    ) -> Result<(), CoreError> {
+        let (channel, secrets) = self.channel(id).await?;
+        let message = message::Message::test(&channel.name, &self.config.public_url, self.now());
+        let sent = self.send(&channel, &secrets, &[message]).await;
+        let error = sent.as_ref().err().map(|problem| problem.title.as_str());
+        let outcome = if sent.is_ok() { AuditOutcome::Ok } else { AuditOutcome::Failed };
+        let mut tx = self.store.begin().await?;
+        tx.record_delivery(id, error, self.now()).await?;
+        let draft = AuditDraft::by(permit.actor(), "notification_channel.test", &channel.name).outcome(outcome);
+        draft.detail(error.unwrap_or_default()).write(&mut tx, self.now()).await?;
+        tx.commit().await?;
+        sent?;
+        self.retry_now.notify_waiters();
+        Ok(())
+    }
+
+    async fn channel(&self, id: &ChannelId) -> Result<(Channel, Secrets), CoreError> {
+        let (channel, secrets) = self.store.channel(id).await?;
+        Ok((channel, Secrets::decode(&secrets)?))
+    }
+}

@@ -1,0 +1,154 @@
+//! The content of notifications, and its format for each kind of channel.
+
+use quorate_domain::{Timestamp, discovery::prometheus_labels, findings::Alert};
+use serde_json::{Value, json};
+
+/// Evidence can quote long error output. Chat messages show only its beginning.
+const CHAT_TEXT_MAX: usize = 500;
+
+/// One notification. A test message has no alert.
+pub(super) struct Message {
+    alert: Option<Alert>,
+    /// One line, such as "[CRITICAL] orders: No quorum".
+    pub title: String,
+    text: String,
+    link: String,
+    at: Timestamp,
+}
+
+impl Message {
+    pub fn new(alert: Alert, public_url: &str) -> Self {
+        let finding = &alert.finding;
+        let (state, text) = match alert.resolved_at {
+            Some(_) => ("resolved", format!("Firing since {}: {}", alert.started_at.to_utc_text(), finding.evidence)),
+            None => (finding.severity.name(), finding.evidence.clone()),
+        };
+        let (object, link) = match &alert.cluster {
+            Some(id) => (alert.cluster_name.as_str(), format!("{public_url}/clusters/{id}")),
+            None => ("Quorate", format!("{public_url}/")),
+        };
+        let title = one_line(&format!("[{}] {object}: {}", state.to_uppercase(), finding.title()));
+        Self { title, text, link, at: alert.resolved_at.unwrap_or(alert.started_at), alert: Some(alert) }
+    }
+
+    pub fn test(channel: &str, public_url: &str, now: Timestamp) -> Self {
+        Self {
+            alert: None,
+            title: "[TEST] Quorate: Test notification".into(),
+            text: format!("The notification channel {channel} works. No action is needed."),
+            link: format!("{public_url}/settings/notifications"),
+            at: now,
+        }
+    }
+}
+
+fn one_line(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// The body for a generic webhook. `id` is the same when a notification is sent again.
+pub(super) fn webhook(message: &Message) -> Value {
+    let (status, id) = match &message.alert {
+        None => ("test", format!("test-{}", message.at.0)),
+        Some(alert) if alert.resolved_at.is_some() => ("resolved", format!("{}-resolved", alert.id)),
+        Some(alert) => ("firing", format!("{}-{}", alert.id, alert.finding.severity.name())),
+    };
+    let Message { alert, title, text, link, .. } = message;
+    json!({"id": id, "status": status, "title": title, "text": text, "url": link, "alert": alert})
+}
+
+/// Slack treats `&`, `<` and `>` as markup. The text is also set as code, because Mattermost otherwise renders Markdown and
+/// notifies on a plain `@channel`.
+fn chat_code(text: &str) -> String {
+    let mut cut: String = one_line(text).chars().take(CHAT_TEXT_MAX).collect();
+    cut.extend(text.chars().nth(CHAT_TEXT_MAX).map(|_| '…'));
+    format!("`{}`", cut.replace('`', "'").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"))
+}
+
+pub(super) fn slack(messages: &[Message]) -> Value {
+    let block = |m: &Message| format!("{} <{}|Open in Quorate>\n{}", chat_code(&m.title), m.link, chat_code(&m.text));
+    json!({"text": messages.iter().map(block).collect::<Vec<_>>().join("\n\n"), "unfurl_links": false})
+}
+
+/// The subject and the plain-text body of an email.
+pub(super) fn email(messages: &[Message]) -> (String, String) {
+    let subject = match messages {
+        [] => String::new(),
+        [only] => only.title.clone(),
+        [first, rest @ ..] => format!("{} (and {} more)", first.title, rest.len()),
+    };
+    let block = |m: &Message| format!("{}\n{}\n\n{}\n\n{}\n", m.title, m.at.to_utc_text(), m.text, m.link);
+    (subject, messages.iter().map(block).collect::<Vec<_>>().join("\n----\n\n"))
+}
+
+/// The body for Alertmanager. A firing alert has no `endsAt`, so Alertmanager's `resolve_timeout` applies.
+pub(super) fn alertmanager(messages: &[Message]) -> Value {
+    let postable = |message: &Message| {
+        let mut body = json!({"labels": {"alertname": "QuorateTest"}, "generatorURL": message.link});
+        let Some(alert) = &message.alert else {
+            body["annotations"] = json!({"summary": message.title, "description": message.text});
+            return body;
+        };
+        let finding = &alert.finding;
+        let mut labels = prometheus_labels("label_", &alert.labels);
+        let own = [
+            ("alertname", "QuorateAlert"),
+            ("cluster", alert.cluster_name.as_str()),
+            ("code", finding.code.name()),
+            ("severity", finding.severity.name()),
+            ("subject", finding.subject.as_str()),
+        ];
+        labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        labels.retain(|_, value| !value.is_empty());
+        body["labels"] = json!(labels);
+        body["annotations"] = json!({"summary": finding.title(), "description": finding.evidence});
+        body["startsAt"] = json!(alert.started_at.to_rfc3339());
+        if let Some(end) = alert.resolved_at {
+            // Alertmanager rejects an end before the start, which would block the queue after a clock correction.
+            body["endsAt"] = json!(end.max(alert.started_at).to_rfc3339());
+        }
+        body
+    };
+    messages.iter().map(postable).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{
+        ClusterId,
+        findings::{Finding, FindingCode, Severity},
+    };
+
+    fn message(resolved_at: Option<Timestamp>) -> Message {
+        let finding = Finding {
+            code: FindingCode::MemberDown,
+            severity: Severity::Warning,
+            subject: "db1\r\nBcc: x".into(),
+            evidence: "` <!channel> & @here".into(),
+            fix: None,
+        };
+        let (cluster, labels) = (Some(ClusterId::from_random([0; 10])), vec!["k8s.io/zone=a".to_owned()]);
+        let started_at = Timestamp(5000);
+        let alert = Alert { id: 7, cluster, cluster_name: "orders".into(), labels, finding, started_at, resolved_at };
+        Message::new(alert, "https://localhost")
+    }
+
+    #[test]
+    fn text_from_a_cluster_is_not_markup_in_chat_or_a_header_in_email() {
+        let expected = "`[WARNING] orders: Member down: db1  Bcc: x` \
+            <https://localhost/clusters/c-aaaaaaaaaaaaaaaa|Open in Quorate>\n`' &lt;!channel&gt; &amp; @here`";
+        assert_eq!(slack(&[message(None)])["text"], expected);
+        let (subject, _) = email(&[message(None), message(None)]);
+        assert_eq!(subject, "[WARNING] orders: Member down: db1  Bcc: x (and 1 more)");
+    }
+
+    #[test]
+    fn alertmanager_gets_valid_label_names_and_the_same_labels_for_the_resolution() {
+        let body = alertmanager(&[message(None), message(Some(Timestamp(1000)))]);
+        assert_eq!(body[0]["labels"]["label_k8s_io_zone"], "a");
+        assert_eq!(body[0]["labels"], body[1]["labels"]);
+        assert!(body[0].get("endsAt").is_none());
+        assert_eq!(body[1]["endsAt"], body[1]["startsAt"]);
+    }
+}

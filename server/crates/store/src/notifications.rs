@@ -1,0 +1,159 @@
+//! Notification channels and their delivery queues. A channel's secrets are in the table `secrets`, so key rotation
+//! covers them.
+
+use crate::{
+    Result, Store, StoreError, Tx,
+    cells::{self, Cells},
+    tx::Db,
+};
+use quorate_domain::{
+    SecretId, Timestamp,
+    findings::Alert,
+    ids::ChannelId,
+    notifications::{Channel, ChannelKind, ChannelSettings},
+};
+use secrecy::SecretString;
+use sqlx::sqlite::SqliteRow;
+
+const PURPOSE: &str = "notification channel";
+const READING: &str = "reading notification channels";
+
+macro_rules! select {
+    ($tail:literal) => {
+        sqlx::query(concat!(
+            "SELECT *, (SELECT COUNT(*) FROM notification_queue WHERE channel = c.id) AS pending
+             FROM notification_channels c ",
+            $tail
+        ))
+    };
+}
+
+fn channel(row: &SqliteRow) -> Result<Channel> {
+    Ok(Channel {
+        id: row.parsed("id")?,
+        name: row.cell("name")?,
+        kind: row.word("kind")?,
+        settings: row.json("settings")?,
+        pending: row.count("pending")?,
+        last_delivered_at: row.at_opt("last_delivered_at")?,
+        failing_since: row.at_opt("failing_since")?,
+        last_error: row.cell("last_error")?,
+    })
+}
+
+fn missing(id: &ChannelId) -> StoreError {
+    StoreError::not_found("notification channel", id)
+}
+
+impl Store {
+    /// All channels, by name.
+    pub async fn channels(&self) -> Result<Vec<Channel>> {
+        self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(channel).collect()
+    }
+
+    /// A channel with its decrypted secrets.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn channel(&self, id: &ChannelId) -> Result<(Channel, SecretString)> {
+        let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?;
+        let row = row.ok_or_else(|| missing(id))?;
+        let secret: SecretId = row.parsed("secret")?;
+        Ok((channel(&row)?, self.secret(&secret, PURPOSE).await?.ok_or_else(|| missing(id))?))
+    }
+
+    /// The oldest notifications in a channel's queue, with their sequence numbers.
+    pub async fn pending_notifications(&self, id: &ChannelId, limit: usize) -> Result<Vec<(i64, Alert)>> {
+        let query = sqlx::query("SELECT seq, alert FROM notification_queue WHERE channel = ? ORDER BY seq LIMIT ?");
+        let query = query.bind(id.as_str()).bind(i64::try_from(limit).unwrap_or(i64::MAX));
+        let rows = self.reader().all(query, "reading pending notifications").await?;
+        rows.iter().map(|row| Ok((row.cell("seq")?, row.json("alert")?))).collect()
+    }
+}
+
+impl Tx {
+    /// Creates or updates a channel. `secret` is the ID and content of its new secrets.
+    ///
+    /// # Errors
+    /// `Conflict` at `name`.
+    pub async fn put_channel(
+        &mut self,
+        id: &ChannelId,
+        name: &str,
+        kind: ChannelKind,
+        settings: &ChannelSettings,
+        (secret_id, secret): (&SecretId, &SecretString),
+        now: Timestamp,
+    ) -> Result<()> {
+        self.delete_channel_secret(id).await?;
+        self.put_secret(secret_id, PURPOSE, secret, now).await?;
+        let query = sqlx::query(
+            "INSERT INTO notification_channels (id, name, kind, settings, secret) VALUES (?, ?, ?, ?, ?)
+             ON CONFLICT (id) DO UPDATE SET name = excluded.name, kind = excluded.kind, settings = excluded.settings,
+                 secret = excluded.secret",
+        )
+        .bind(id.as_str())
+        .bind(name.to_owned())
+        .bind(cells::word("kind", &kind)?)
+        .bind(cells::json("settings", settings)?)
+        .bind(secret_id.as_str());
+        self.execute(query, "saving a notification channel").await.map(drop)
+    }
+
+    /// Deletes a channel with its secrets and its queue, and returns its name.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn delete_channel(&mut self, id: &ChannelId) -> Result<String> {
+        self.delete_channel_secret(id).await?;
+        let query = sqlx::query("DELETE FROM notification_channels WHERE id = ? RETURNING name").bind(id.as_str());
+        let rows = self.all(query, "deleting a notification channel").await?;
+        rows.first().ok_or_else(|| missing(id))?.cell("name")
+    }
+
+    async fn delete_channel_secret(&mut self, id: &ChannelId) -> Result<()> {
+        let query =
+            sqlx::query("DELETE FROM secrets WHERE id = (SELECT secret FROM notification_channels WHERE id = ?)");
+        self.execute(query.bind(id.as_str()), "deleting a secret").await.map(drop)
+    }
+
+    /// Queues the alert's current state for every channel whose filters accept it.
+    pub async fn enqueue_notifications(&mut self, alert: &Alert, now: Timestamp) -> Result<()> {
+        for row in self.all(sqlx::query("SELECT id, settings FROM notification_channels"), READING).await? {
+            if row.json::<ChannelSettings>("settings")?.accepts(alert) {
+                let query = sqlx::query("INSERT INTO notification_queue (channel, alert, at) VALUES (?, ?, ?)")
+                    .bind(row.cell::<String>("id")?)
+                    .bind(cells::json("alert", alert)?)
+                    .bind(now.0);
+                self.execute(query, "queueing a notification").await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes delivered notifications, up to and including the sequence number `last`.
+    pub async fn dequeue_notifications(&mut self, id: &ChannelId, last: i64) -> Result<()> {
+        let query = sqlx::query("DELETE FROM notification_queue WHERE channel = ? AND seq <= ?");
+        self.execute(query.bind(id.as_str()).bind(last), "removing delivered notifications").await.map(drop)
+    }
+
+    /// Removes the notifications that were queued before `before`, and returns their number.
+    pub async fn expire_notifications(&mut self, id: &ChannelId, before: Timestamp) -> Result<u64> {
+        let query = sqlx::query("DELETE FROM notification_queue WHERE channel = ? AND at < ?");
+        self.execute(query.bind(id.as_str()).bind(before.0), "removing expired notifications").await
+    }
+
+    /// Records a delivery attempt. `error` is none for a success.
+    pub async fn record_delivery(&mut self, id: &ChannelId, error: Option<&str>, now: Timestamp) -> Result<()> {
+        let query = match error {
+            None => sqlx::query(
+                "UPDATE notification_channels SET last_error = '', failing_since = NULL, last_delivered_at = ? WHERE id = ?",
+            ),
+            Some(error) => sqlx::query(
+                "UPDATE notification_channels SET last_error = ?, failing_since = COALESCE(failing_since, ?) WHERE id = ?",
+            )
+            .bind(error.to_owned()),
+        };
+        self.execute(query.bind(now.0).bind(id.as_str()), "recording a delivery").await.map(drop)
+    }
+}

@@ -1,0 +1,38 @@
+//! `/api/v1/prometheus/targets`: HTTP service discovery of etcd members.
+
+use crate::{
+    api::{
+        caller::{Caller, Params},
+        problem::ApiProblem,
+    },
+    state::AppState,
+};
+use axum::{Json, extract::State};
+use quorate_core::permit::act;
+use quorate_domain::discovery::{TargetGroup, target_groups};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+/// The clusters to discover.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct TargetsQuery {
+    /// Search terms, as for the list of clusters, such as `env=prod`. Default: all clusters.
+    #[serde(default)]
+    pub filter: String,
+}
+
+/// List Prometheus scrape targets
+///
+/// Returns the members of all visible clusters in the format of `http_sd_configs`.
+#[utoipa::path(get, path = "/api/v1/prometheus/targets", tag = "clusters", params(TargetsQuery),
+    responses((status = 200, body = Vec<TargetGroup>)))]
+pub async fn list_prometheus_targets(
+    State(state): State<AppState>,
+    caller: Caller,
+    Params(query): Params<TargetsQuery>,
+) -> Result<Json<Vec<TargetGroup>>, ApiProblem> {
+    let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
+    let views = state.console.clusters.filtered_fleet(&permit, &query.filter).await?;
+    Ok(Json(views.iter().flat_map(target_groups).collect()))
+}
