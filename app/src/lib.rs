@@ -119,6 +119,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/audit") view=Page::Upkeep(U::Audit) ssr=SsrMode::Async/>
                     <Route path=path!("/settings") view=Page::Upkeep(U::Account) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/users") view=Page::Upkeep(U::Users) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/notifications") view=Page::Upkeep(U::Notifications) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/single-sign-on") view=Page::Upkeep(U::SignOn) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/tokens") view=Page::Upkeep(U::Tokens) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/backups") view=Page::Upkeep(U::ConsoleCopies) ssr=SsrMode::Async/>

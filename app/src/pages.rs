@@ -13,6 +13,7 @@ pub(crate) mod host_cas;
 pub(crate) mod host_edit;
 pub(crate) mod hosts;
 pub(crate) mod keys;
+pub(crate) mod notifications;
 pub(crate) mod operation;
 pub(crate) mod operations;
 pub(crate) mod place_key;

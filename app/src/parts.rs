@@ -15,6 +15,7 @@ use crate::{
         host::Host,
         hosts::Hosts,
         keys,
+        notifications::NotificationChannels,
         operation::Operation,
         operations::Operations,
         settings::Account,
@@ -106,6 +107,7 @@ pub(crate) enum UpkeepPage {
     ConsoleCopies,
     SshKeys,
     SignOn,
+    Notifications,
 }
 
 #[wasm_split(keys, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_keys))]
@@ -165,6 +167,7 @@ fn upkeep(page: UpkeepPage) -> Result<AnyView, SplitLoaderError> {
         UpkeepPage::ConsoleCopies => ConsoleCopies(),
         UpkeepPage::SshKeys => SshKeys(),
         UpkeepPage::SignOn => SignOn(),
+        UpkeepPage::Notifications => NotificationChannels(),
     })
 }
 

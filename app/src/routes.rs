@@ -28,6 +28,7 @@ pub(crate) const SSH_KEY: &str = "/settings/ssh-key";
 pub(crate) const ROTATE_SSH_KEY: &str = "/settings/ssh-key/rotate";
 /// The same for hosts that were left behind.
 pub(crate) const FINISH_SSH_KEY: &str = "/settings/ssh-key/rotate?finish=yes";
+pub(crate) const NOTIFICATIONS: &str = "/settings/notifications";
 pub(crate) const CONSOLE_COPIES: &str = "/settings/backups";
 pub(crate) const LOGIN: &str = "/login";
 pub(crate) const CODE: &str = "/login/code";
@@ -41,12 +42,13 @@ pub(crate) const SETUP: &str = "/setup";
 pub(crate) const INVITE: &str = "/invite";
 
 /// The pages of the settings: path, words, and what one has to be allowed to do to see it.
-pub(crate) const SETTINGS_PAGES: [(&str, &str, Option<Action>); 6] = [
+pub(crate) const SETTINGS_PAGES: [(&str, &str, Option<Action>); 7] = [
     (SETTINGS, "Account", None),
     (USERS, "Users", Some(Action::ViewUsers)),
     (SIGN_ON, "Single sign-on", Some(Action::ViewUsers)),
     (TOKENS, "API tokens", None),
     (SSH_KEY, "SSH keys", None),
+    (NOTIFICATIONS, "Notifications", Some(Action::ManageNotifications)),
     (CONSOLE_COPIES, "Console backups", None),
 ];
 

@@ -12,6 +12,7 @@ pub(crate) mod fleet;
 pub(crate) mod hosts;
 pub(crate) mod keys;
 pub(crate) mod many_hosts;
+pub(crate) mod notifications;
 pub(crate) mod oidc;
 pub(crate) mod opened;
 pub(crate) mod operations;

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|deny|nfpm|patroni|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|deny|nfpm|alerting|patroni|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -35,12 +35,27 @@ install_patroni() {
   as_root "$home/bin/pip" install --quiet 'patroni[etcd3,psycopg3]==4.1.5'
 }
 
+# The tests start their own servers on loopback. The packages' services would listen on all addresses, so they must not start.
+install_alerting() {
+  local package
+  /usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null || apt_install python3-aiosmtpd
+  for package in prometheus prometheus-alertmanager; do
+    ! have "$package" || continue
+    as_root systemctl mask --runtime "$package" &>/dev/null || true
+    apt_install "$package"
+    as_root service "$package" stop &>/dev/null || true
+    as_root systemctl unmask --runtime "$package" &>/dev/null || true
+    as_root systemctl disable "$package" &>/dev/null || true
+  done
+}
+
 for tool in "$@"; do
   case $tool in
     nextest) have cargo-nextest || install_nextest ;;
     deny) have cargo-deny || { say "installing cargo-deny"; cargo install --locked --quiet cargo-deny; } ;;
     nfpm) have nfpm || install_nfpm ;;
     patroni) install_patroni ;;
+    alerting) install_alerting ;;
     node-modules) # npm is asked only when the lock file changed, so that a second run needs no network
       if ! cmp -s end2end/package-lock.json end2end/node_modules/.installed-lock; then
         (cd end2end && PLAYWRIGHT_SKIP_BROWSER_DOWNLOAD=1 npm ci --no-audit --no-fund --loglevel=error)

@@ -45,6 +45,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/settings": ["/settings", "Settings"],
     "/settings/users": ["/settings/users", "Settings"],
     "/settings/single-sign-on": ["/settings/single-sign-on", "Settings"],
+    "/settings/notifications": ["/settings/notifications", "Settings"],
     "/settings/tokens": ["/settings/tokens", "Settings"],
     "/settings/backups": ["/settings/backups", "Settings"],
     "/settings/ssh-key": ["/settings/ssh-key", "Settings"],

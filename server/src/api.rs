@@ -11,6 +11,7 @@ mod clusters;
 mod connection;
 mod console;
 mod credentials;
+mod discovery;
 mod drills;
 mod etcd_users;
 mod fleet;
@@ -20,6 +21,7 @@ mod hosts;
 pub mod idempotency;
 pub mod keys;
 mod many_hosts;
+mod notifications;
 mod oidc;
 mod opened;
 mod operations;
@@ -218,6 +220,10 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(audit::list_audit_events))
         .routes(routes!(audit::export_audit_events))
         .routes(routes!(audit::verify_audit_trail))
+        .routes(routes!(notifications::list_notification_channels, notifications::create_notification_channel))
+        .routes(routes!(notifications::edit_notification_channel, notifications::delete_notification_channel))
+        .routes(routes!(notifications::test_notification_channel))
+        .routes(routes!(discovery::list_prometheus_targets))
         .routes(routes!(serving::get_serving))
         .split_for_parts();
     for item in document.paths.paths.values_mut() {

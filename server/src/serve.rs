@@ -148,6 +148,7 @@ pub fn console(store: Store, settings: &Settings, clock: Arc<dyn Clock>) -> Cons
 
 fn config(settings: &Settings) -> Config {
     let mut config = Config::new(settings.data_dir.clone());
+    config.public_url = settings.public_url().to_string();
     config.etcd_download_url.clone_from(&settings.etcd_download_url);
     config.patroni_namespaces.clone_from(&settings.patroni_namespace);
     let environment =

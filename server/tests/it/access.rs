@@ -32,6 +32,7 @@ fn table() -> Vec<Row> {
     let schedule =
         json!({"vault": "v-none", "cron": "0 0 * * *", "time_zone": "UTC", "retention": {}, "enabled": true});
     let copies = json!({"vault": "v-none", "cron": "0 3 * * *", "time_zone": "UTC", "keep": 7, "enabled": true});
+    let channel = json!({"name": "", "kind": "webhook"});
     let sign_on = json!({"settings": {
         "enabled": true, "issuer": "", "client_id": "", "scopes": [], "groups_claim": "groups", "name_claim": "name",
         "roles": [], "default_role": null, "label": "x", "passwords": "everyone",
@@ -297,6 +298,12 @@ fn table() -> Vec<Row> {
         row("list_audit_events", M::GET, "/audit", R::Operator, None),
         row("export_audit_events", M::GET, "/audit/export", R::Operator, None),
         row("verify_audit_trail", M::GET, "/audit/verify", R::Operator, None),
+        row("list_notification_channels", M::GET, "/notification-channels", R::Admin, None),
+        row("create_notification_channel", M::POST, "/notification-channels", R::Admin, Some(channel.clone())),
+        row("edit_notification_channel", M::PUT, "/notification-channels/nc-none", R::Admin, Some(channel)),
+        row("delete_notification_channel", M::DELETE, "/notification-channels/nc-none", R::Admin, None),
+        row("test_notification_channel", M::POST, "/notification-channels/nc-none/test", R::Admin, None),
+        row("list_prometheus_targets", M::GET, "/prometheus/targets", R::Viewer, None),
         row("get_serving", M::GET, "/serving", R::Viewer, None),
     ]
 }

@@ -5,7 +5,7 @@ mod objects;
 mod ship;
 mod syslog;
 mod unauthenticated;
-mod webhook;
+pub(crate) mod webhook;
 
 pub use crate::config::audit_sinks::{AuditSink, SyslogBy, SyslogServer, WebhookUrl};
 pub use files::{AuditFormat, AuditParts};

@@ -15,6 +15,8 @@ pub use quorate_vault::AwsChain;
 pub struct Config {
     /// The database, keys and caches of this console.
     pub data_dir: PathBuf,
+    /// The URL at which users reach the console, for links in notifications.
+    pub public_url: String,
     /// Base of the download URL unless an install names another.
     pub etcd_download_url: String,
     /// Patroni namespaces to search in addition to the default one.
@@ -43,6 +45,7 @@ impl Config {
     pub fn new(data_dir: PathBuf) -> Self {
         Self {
             data_dir,
+            public_url: String::new(),
             etcd_download_url: UPSTREAM_RELEASES.into(),
             patroni_namespaces: Vec::new(),
             version: env!("CARGO_PKG_VERSION").into(),

@@ -22,6 +22,7 @@ use crate::{
     jobs::Jobs,
     keys::{Keys, Opened},
     live::Live,
+    notifications::Notifications,
     operations::Operations,
     pki::Pki,
 };
@@ -53,6 +54,8 @@ pub struct Console {
     pub keys: Keys,
     /// Plans, operations and approvals.
     pub operations: Operations,
+    /// Notification channels.
+    pub notifications: Notifications,
     pub(crate) jobs: Jobs,
     standing: Arc<metrics::Standing>,
     context: Arc<Context>,
@@ -82,8 +85,9 @@ impl Console {
         let backups = Backups::new(&context, (&audit, &hosts, &clusters));
         let keys = Keys::new(&context, (&audit, &auth, &clusters, &backups, &opened, &budget));
         let operations = Operations::new(&context, (&audit, &auth, &hosts, &clusters, &pki, &backups, &keys));
+        let notifications = Notifications::new(&context, ());
         let (jobs, standing) = (Jobs::new(context.clone()), Arc::default());
-        Self { audit, auth, hosts, clusters, history, pki, backups, keys, operations, jobs, standing, context }
+        Self { audit, auth, hosts, clusters, history, pki, backups, keys, operations, notifications, jobs, standing, context }
     }
 
     /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Once per process.
@@ -140,6 +144,7 @@ impl Console {
         self.operations.start_host_task_job(jobs);
         self.operations.start_renewal_job(jobs);
         self.operations.start_approval_expiry_job(jobs);
+        self.notifications.start_delivery_job(jobs);
         self.start_backup_status_job();
         jobs.every("prune", PRUNE_INTERVAL, &self.context, |context| async move {
             Ok(context.store.prune(context.now()).await?)

@@ -69,6 +69,7 @@ acts!(
     ViewUsers,
     ManageUsers,
     ManageOwnTokens,
+    ManageNotifications,
 );
 
 /// A proof that `actor` may do `A` in a scope. Made by `Auth::permit`, and beside it by `RunPermit::of_another` only.

@@ -122,11 +122,13 @@ pub enum Action {
     ManageUsers,
     /// Create and revoke your own API tokens.
     ManageOwnTokens,
+    /// View, edit and test notification channels.
+    ManageNotifications,
 }
 
 impl Action {
     /// Every action, for tests and pages that list them.
-    pub const ALL: [Action; 24] = [
+    pub const ALL: [Action; 25] = [
         Action::ViewClusters,
         Action::ViewHosts,
         Action::ViewOperations,
@@ -151,6 +153,7 @@ impl Action {
         Action::ViewUsers,
         Action::ManageUsers,
         Action::ManageOwnTokens,
+        Action::ManageNotifications,
     ];
 
     /// The weakest role that may do it.
@@ -179,6 +182,7 @@ impl Action {
             | Action::ReadSnapshots
             | Action::ManageSnapshots
             | Action::ViewUsers
+            | Action::ManageNotifications
             | Action::ManageUsers => Role::Admin,
         }
     }

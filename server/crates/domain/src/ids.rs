@@ -70,6 +70,7 @@ text_id!(/** ID of a snapshot. */ SnapshotId, "sn-");
 text_id!(/** ID of a snapshot schedule. */ ScheduleId, "sc-");
 text_id!(/** ID of a restore drill. */ DrillId, "dr-");
 text_id!(/** ID of a console backup. */ ConsoleBackupId, "cb-");
+text_id!(/** ID of a notification channel. */ ChannelId, "nc-");
 text_id!(/** ID of an encrypted secret. Operation parameters contain this ID, never the secret. */ SecretId, "s-");
 
 /// The text is not an id of the wanted type.

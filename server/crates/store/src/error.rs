@@ -149,7 +149,7 @@ pub enum StoreError {
 }
 
 /// Which field a broken unique rule belongs to, by the columns that SQLite names.
-const UNIQUE_RULES: [(&str, &str, &str); 13] = [
+const UNIQUE_RULES: [(&str, &str, &str); 14] = [
     ("users.name", "name", "a user with this name already exists"),
     ("hosts.name", "name", "a host with this name already exists"),
     ("hosts.address", "target", "a host with this address and port already exists"),
@@ -161,6 +161,7 @@ const UNIQUE_RULES: [(&str, &str, &str); 13] = [
     ("snapshots.vault", "name", "a snapshot with this name already exists in the backup storage"),
     ("host_cas.name", "name", "a host CA with this name already exists"),
     ("ssh_keys.name", "name", "an SSH key with this name already exists"),
+    ("notification_channels.name", "name", "a notification channel with this name already exists"),
     ("vaults.name", "name", "backup storage with this name already exists"),
     ("operation_hosts.host", "host", "the host already has an unfinished operation"),
 ];

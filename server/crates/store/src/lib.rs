@@ -29,6 +29,7 @@ mod key;
 mod key_files;
 mod key_rules;
 mod key_undo;
+mod notifications;
 mod operations;
 mod pki;
 mod prune;
