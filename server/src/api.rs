@@ -9,6 +9,7 @@ mod audit;
 mod certificates;
 mod clusters;
 mod connection;
+mod consistency;
 mod console;
 mod credentials;
 mod discovery;
@@ -111,6 +112,7 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(connection::list_cluster_capabilities))
         .routes(routes!(connection::set_cluster_connection))
         .routes(routes!(connection::set_member_host))
+        .routes(routes!(consistency::check_cluster_consistency))
         .routes(routes!(fleet::get_cluster_trend))
         .routes(routes!(history::get_cluster_metrics))
         .routes(routes!(fleet::set_cluster_labels))

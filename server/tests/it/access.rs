@@ -70,6 +70,7 @@ fn table() -> Vec<Row> {
         row("forget_cluster", M::DELETE, "/clusters/c-none", R::Admin, None),
         row("get_cluster_status", M::GET, "/clusters/c-none/status", R::Viewer, None),
         row("list_cluster_members", M::GET, "/clusters/c-none/members", R::Viewer, None),
+        row("check_cluster_consistency", M::POST, "/clusters/c-none/consistency-check", R::Operator, None),
         row("list_cluster_capabilities", M::GET, "/clusters/c-none/capabilities", R::Viewer, None),
         row("set_cluster_connection", M::PUT, "/clusters/c-none/connection", R::Admin, Some(json!({}))),
         row("set_member_host", M::PUT, "/clusters/c-none/members/m1/host", R::Admin, Some(json!({"host": null}))),

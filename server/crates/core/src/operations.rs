@@ -5,6 +5,7 @@ pub mod approvals;
 mod certificate_store;
 mod clusters;
 mod connection;
+mod consistency;
 mod host_tasks;
 mod inventory;
 mod reach;

@@ -40,6 +40,7 @@ pub use key_watch::{Heard, KeyWatch, News, WatchEnd, WatchRange};
 pub use kv::{Change, Changed, Pair, PutLease, Range, RangeEnd, RangeReply, Write};
 pub use leases::LeaseReply;
 pub use log_line::LogLine;
+pub use maintenance::KvHash;
 pub use members::{Consistency, ListedMember, MemberList, bootstrap_member_id};
 pub use permissions::Granted;
 pub use quorate_domain::cluster::{Alarm, alarms};

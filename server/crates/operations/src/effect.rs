@@ -8,6 +8,7 @@ mod keys;
 mod member;
 mod pki;
 mod snapshot;
+mod space;
 mod ssh_key;
 
 pub use auth::AuthCall;
@@ -19,6 +20,7 @@ pub(crate) use member::LEARNER_PROMOTED;
 pub use member::{MemberCall, MemberRef};
 pub use pki::{Issuer, PkiWork};
 pub use snapshot::{SnapshotRef, SnapshotWork};
+pub use space::SpaceCall;
 pub use ssh_key::{SshKeyWork, WhichKey};
 
 use quorate_domain::{
@@ -275,6 +277,13 @@ pub enum Effect {
         cluster: ClusterTarget,
         /// What.
         call: KeysCall,
+    },
+    /// Compaction, defragmentation, hashes and alarms.
+    Space {
+        /// The cluster.
+        cluster: ClusterTarget,
+        /// The request.
+        call: SpaceCall,
     },
     /// A change to etcd's authentication.
     Auth {

@@ -28,6 +28,7 @@ mod pki_calls;
 mod printed;
 mod served;
 mod snapshot_calls;
+mod space_calls;
 
 /// Takes lines of output as they come: host name, text, and the progress that the line reports.
 pub type OutputSink = Arc<dyn Fn(&str, String, Option<Counted>) + Send + Sync>;
@@ -231,6 +232,7 @@ impl StepExecutor {
             }
             Effect::Keys { cluster, call } => self.keys_call(place, cluster, call).await,
             Effect::Auth { cluster, call } => self.auth_call(place, cluster, call).await,
+            Effect::Space { cluster, call } => self.space_call(place, cluster, call).await,
             Effect::Snapshot(work) => self.snapshot_work(place, work).await,
             Effect::Pki(work) => self.pki_work(place, work).await,
             Effect::SshKey(work) => {

@@ -2,7 +2,9 @@
 
 pub mod add_member;
 pub mod adopt_cluster;
+pub mod compact;
 pub mod copy_keys;
+pub mod defragment;
 pub mod delete_keys;
 pub mod edit_settings;
 pub mod enable_tls;
@@ -11,8 +13,10 @@ pub mod import_keys;
 pub mod install_cluster;
 pub mod move_leader;
 pub mod promote_member;
+pub mod reclaim_space;
 pub mod remove_member;
 pub mod renew_certificates;
+pub mod repair_corruption;
 pub mod repair_drift;
 pub mod replace_member;
 pub mod rescue_cluster;
@@ -43,7 +47,9 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
     match params {
         P::AddMember(params) => Box::pin(add_member::plan(planner, params)),
         P::AdoptCluster(params) => Box::pin(adopt_cluster::plan(planner, params)),
+        P::Compact(params) => Box::pin(compact::plan(planner, params)),
         P::CopyKeys(params) => Box::pin(copy_keys::plan(planner, params)),
+        P::Defragment(params) => Box::pin(defragment::plan(planner, params)),
         P::DeleteKeys(params) => Box::pin(delete_keys::plan(planner, params)),
         P::EditSettings(params) => Box::pin(edit_settings::plan(planner, params)),
         P::EnableTls(params) => Box::pin(enable_tls::plan(planner, params)),
@@ -52,8 +58,10 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::InstallCluster(params) => Box::pin(install_cluster::plan(planner, params)),
         P::MoveLeader(params) => Box::pin(move_leader::plan(planner, params)),
         P::PromoteMember(params) => Box::pin(promote_member::plan(planner, params)),
+        P::ReclaimSpace(params) => Box::pin(reclaim_space::plan(planner, params)),
         P::RemoveMember(params) => Box::pin(remove_member::plan(planner, params)),
         P::RenewCertificates(params) => Box::pin(renew_certificates::plan(planner, params)),
+        P::RepairCorruption(params) => Box::pin(repair_corruption::plan(planner, params)),
         P::RepairDrift(params) => Box::pin(repair_drift::plan(planner, params)),
         P::ReplaceMember(params) => Box::pin(replace_member::plan(planner, params)),
         P::RescueCluster(params) => Box::pin(rescue_cluster::plan(planner, params)),
@@ -75,7 +83,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
     use OperationKind as K;
     match kind {
         // A restart needs a typed confirmation if no voter can take over.
-        K::AddMember | K::EditSettings | K::EnableTls | K::RollingRestart | K::RotateCa | K::UpdateMemberUrls => {
+        K::AddMember | K::Defragment | K::ReclaimSpace | K::EditSettings | K::EnableTls | K::RollingRestart | K::RotateCa | K::UpdateMemberUrls => {
             if plan.confirm.is_some() { Gap::Seconds(10) } else { Gap::HANDOVER }
         }
         // These wait for a user to open the cluster.
@@ -83,6 +91,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
         K::ReturnFromRestore => Gap::Seconds(60),
         K::UninstallCluster => Gap::ForGood,
         K::AdoptCluster
+        | K::Compact
         | K::CopyKeys
         | K::DeleteKeys
         | K::FinishRemoval
@@ -92,6 +101,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
         | K::PromoteMember
         | K::RemoveMember
         | K::RenewCertificates
+        | K::RepairCorruption
         | K::RepairDrift
         | K::ReplaceMember
         | K::RestoreNew

@@ -102,6 +102,7 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
             EffectView::Record { what: call.summary() }
         }
         Effect::Auth { call, .. } => EffectView::Etcd { call: call.summary() },
+        Effect::Space { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::SshKey(work) => EffectView::Record { what: work.words(&host) },
         Effect::Pki(work) if matches!(lane.place, Place::Host { .. }) => {

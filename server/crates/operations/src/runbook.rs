@@ -21,6 +21,7 @@ mod left;
 mod members;
 mod pki;
 mod snapshots;
+mod space;
 
 pub use left::left;
 
@@ -204,6 +205,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Member { cluster, call, deadline_seconds } => members::call(login, cluster, call, *deadline_seconds),
         Effect::Keys { cluster, call } => by_hand(cluster, call),
         Effect::Auth { cluster, call } => auth::call(login, cluster, call),
+        Effect::Space { cluster, call } => space::call(login, cluster, call),
         Effect::Snapshot(work) => snapshots::work(logins, login, work),
         Effect::Pki(work) => pki::script(work, Some(login)),
         Effect::SshKey(work) => by_console(*work, &login.destination),

@@ -16,6 +16,7 @@ use crate::{
     },
     plan::OperationClass,
     snapshots::{RescueParams, RescueWay, RestoreInPlaceParams, RestoreNewParams, ReturnParams},
+    space::{CompactParams, DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams},
     ssh_key::RotateSshKeyParams,
     tls::{RenewParams, TlsParams},
 };
@@ -117,7 +118,9 @@ macro_rules! kinds {
 kinds! {
     AddMember(AddMemberParams) = "add_member", "Add members", DANGEROUS;
     AdoptCluster(AdoptParams) = "adopt_cluster", "Adopt a cluster", DANGEROUS;
+    Compact(CompactParams) = "compact", "Compact history", GUARDED;
     CopyKeys(CopyKeysParams) = "copy_keys", "Copy keys", KEYS;
+    Defragment(DefragmentParams) = "defragment", "Defragment", GUARDED;
     DeleteKeys(DeleteKeysParams) = "delete_keys", "Delete keys", KEYS;
     EditSettings(SettingsParams) = "edit_settings", "Change settings", DANGEROUS;
     EnableTls(TlsParams) = "enable_tls", "Enable TLS", DANGEROUS;
@@ -126,8 +129,10 @@ kinds! {
     InstallCluster(InstallParams) = "install_cluster", "Install a cluster", Traits { version: 2, ..DANGEROUS };
     MoveLeader(MemberParams) = "move_leader", "Transfer leadership", GUARDED;
     PromoteMember(MemberParams) = "promote_member", "Promote a learner", GUARDED;
+    ReclaimSpace(ReclaimSpaceParams) = "reclaim_space", "Reclaim space", GUARDED;
     RemoveMember(RemoveMemberParams) = "remove_member", "Remove a member", DANGEROUS;
     RenewCertificates(RenewParams) = "renew_certificates", "Renew certificates", DANGEROUS;
+    RepairCorruption(RepairCorruptionParams) = "repair_corruption", "Repair corruption", DANGEROUS;
     RepairDrift(RepairParams) = "repair_drift", "Repair the configuration", DANGEROUS;
     ReplaceMember(ReplaceMemberParams) = "replace_member", "Replace a member", DANGEROUS;
     RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", Traits { takes_over: true, ..RESTORE };
@@ -180,7 +185,9 @@ impl OperationParams {
                 };
                 (params.unfenced.iter().chain(&params.left_out).chain(source).collect(), snapshot)
             }
-            Self::CopyKeys(_)
+            Self::Compact(_)
+            | Self::CopyKeys(_)
+            | Self::Defragment(_)
             | Self::DeleteKeys(_)
             | Self::EditSettings(_)
             | Self::EnableTls(_)
@@ -188,8 +195,10 @@ impl OperationParams {
             | Self::ImportKeys(_)
             | Self::MoveLeader(_)
             | Self::PromoteMember(_)
+            | Self::ReclaimSpace(_)
             | Self::RemoveMember(_)
             | Self::RenewCertificates(_)
+            | Self::RepairCorruption(_)
             | Self::RepairDrift(_)
             | Self::ReturnFromRestore(_)
             | Self::RollingRestart(_)

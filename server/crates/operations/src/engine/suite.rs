@@ -250,6 +250,10 @@ fn plans() -> Vec<Plan> {
     let plans = vec![
         add_member::tests::sample_plan(),
         adopt_cluster::tests::sample_plan(),
+        crate::kinds::compact::tests::sample_plan(),
+        crate::kinds::defragment::tests::sample_plan(),
+        crate::kinds::reclaim_space::tests::sample_plan(),
+        crate::kinds::repair_corruption::tests::sample_plan(),
         copy_keys::tests::sample_plan(),
         delete_keys::tests::sample_plan(),
         edit_settings::tests::sample_plan(),

@@ -116,6 +116,7 @@ fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
         Effect::Member { cluster, .. }
         | Effect::Canary { cluster, .. }
         | Effect::ClearAlarms { cluster, .. }
+        | Effect::Space { cluster, .. }
         | Effect::Snapshot(SnapshotWork::Save { cluster, .. }) => Some(cluster),
         Effect::Guard { condition, .. } | Effect::Wait { condition, .. } => looked_at(condition),
         _ => None,
