@@ -52,10 +52,10 @@ pub struct ReclaimSpaceParams {
 pub struct RepairCorruptionParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The member to rebuild. If omitted: the member whose hash differs from the majority's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub member: Option<MemberId>,
-    /// Unique name for the files and data that the operation saves on the host; generated if empty.
+    /// The members to rebuild. If empty: those whose hash differs from the majority's, or else those that the alarm names.
+    #[serde(default)]
+    pub members: Vec<MemberId>,
+    /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
 }
@@ -147,6 +147,13 @@ impl ConsistencyReport {
     /// The members whose data differs from the majority's.
     pub fn differing(&self) -> impl Iterator<Item = &MemberHash> {
         self.members.iter().filter(|member| member.differs)
+    }
+
+    /// Whether all members except those named have the same hash, and are a majority.
+    pub fn agrees_except(&self, names: &[String]) -> bool {
+        let others: Vec<_> = self.members.iter().filter(|member| !names.contains(&member.name)).collect();
+        let same = |member: &&MemberHash| member.hash.is_some() && member.state() == others[0].state();
+        others.len() > self.members.len() / 2 && others.iter().all(same)
     }
 
     /// The result as one sentence, without a final period.

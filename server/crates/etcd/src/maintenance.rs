@@ -1,6 +1,6 @@
-//! Compaction, defragmentation and alarms.
+//! Compaction, defragmentation, hashes and alarms.
 
-use crate::{client::MemberClient, error::EtcdError};
+use crate::{client::MemberClient, error::EtcdError, kv::Range};
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions};
 use quorate_domain::{
     cluster::{Alarm, CORRUPT},
@@ -8,7 +8,52 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
+/// A member's response to `HashKV`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KvHash {
+    /// The hash of the key-value history.
+    pub hash: u32,
+    /// The revision at which that history begins; 0 if it was never compacted.
+    pub compact_revision: Wide,
+    /// The revision at which it ends.
+    pub revision: Wide,
+}
+
 impl MemberClient {
+    /// Hashes this member's history up to `revision`, or up to its current revision. This reads the whole database.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn hash_kv(&self, revision: Option<Wide>, deadline: Duration) -> Result<KvHash, EtcdError> {
+        let wide = |value: i64| Wide(u64::try_from(value).unwrap_or(0));
+        let at = revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
+        let reply = self.call(deadline, async move |etcd| Ok(etcd.maintenance_client().hash_kv(at).await?)).await?;
+        let current = wide(reply.header().map_or(0, etcd_client::ResponseHeader::revision));
+        let compact_revision = wide(reply.compact_version());
+        Ok(KvHash { hash: reply.hash(), compact_revision, revision: revision.unwrap_or(current) })
+    }
+
+    /// Whether the history before `revision` is compacted. The read is linearizable, so this member has caught up afterwards.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn is_compacted_to(&self, revision: Wide, deadline: Duration) -> Result<bool, EtcdError> {
+        let before = i64::try_from(revision.0.saturating_sub(1)).unwrap_or(i64::MAX);
+        match self.range(&Range { revision: before, count_only: true, ..Range::of("health") }, deadline).await {
+            Err(error) if error.is_compacted() => Ok(true),
+            Err(error) if !error.is_ahead() => Err(error),
+            _ => Ok(false),
+        }
+    }
+
+    /// The backend quota that this member runs with, from its metrics. Before 3.6 the status does not have it.
+    pub async fn quota(&self, deadline: Duration) -> Option<u64> {
+        let metrics = self.metrics(deadline).await.ok()?;
+        let value = metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;
+        // A negative value disables the quota.
+        value.trim().parse::<f64>().ok().map(|bytes| if bytes > 0.0 { bytes as u64 } else { u64::MAX })
+    }
+
     /// Drops the history before `revision`, and waits until this member has freed its pages.
     ///
     /// # Errors

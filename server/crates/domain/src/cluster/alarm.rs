@@ -20,9 +20,10 @@ pub struct Alarm {
 /// complaints, which are left out here.
 pub fn alarms(errors: &[String]) -> Vec<Alarm> {
     let parse = |line: &String| {
-        let mut words = line.split_whitespace();
-        let member = words.next()?.strip_prefix("memberID:")?.parse().ok()?;
-        let name = words.next()?.strip_prefix("alarm:")?;
+        let field = |name: &str| line.split_whitespace().find_map(|word| word.strip_prefix(name));
+        // etcd omits the ID 0, which means that it cannot tell which member is corrupt.
+        let member = field("memberID:").unwrap_or("0").parse().ok()?;
+        let name = field("alarm:")?;
         Some(Alarm { member: MemberId(member), name: name.to_owned() })
     };
     errors.iter().filter_map(parse).collect()
@@ -37,6 +38,7 @@ mod tests {
         let errors = ["memberID:10501334649042878790 alarm:NOSPACE ".to_owned(), "etcdserver: no leader".to_owned()];
         let found = alarms(&errors);
         assert_eq!(found, [Alarm { member: MemberId(10_501_334_649_042_878_790), name: "NOSPACE".into() }]);
-        assert!(alarms(&["memberID:x alarm:NOSPACE".into(), "alarm:NOSPACE".into(), String::new()]).is_empty());
+        assert!(alarms(&["memberID:x alarm:NOSPACE".into(), String::new()]).is_empty());
+        assert_eq!(alarms(&["alarm:CORRUPT ".into()]), [Alarm { member: MemberId(0), name: CORRUPT.into() }]);
     }
 }

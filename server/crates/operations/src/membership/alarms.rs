@@ -15,14 +15,20 @@ use quorate_domain::{
 };
 use quorate_etcd::Alarm;
 
-const NAME: &str = "alarms";
+/// The name of the check.
+pub(crate) const NAME: &str = "alarms";
 
 /// What is raised; every member tells all of it.
-fn raised(seen: &Observed) -> Vec<Alarm> {
+pub(crate) fn raised(seen: &Observed) -> Vec<Alarm> {
     let mut alarms: Vec<Alarm> = seen.answers.values().flat_map(|answer| answer.alarms()).collect();
     alarms.sort();
     alarms.dedup();
     alarms
+}
+
+/// The alarms of a cluster; none if it has no quorum.
+pub(crate) fn of(scene: &PlanningContext) -> Vec<Alarm> {
+    scene.seen.as_ref().map_or_else(|_| Vec::new(), raised)
 }
 
 /// That none is raised.
@@ -32,11 +38,8 @@ pub(super) fn check(seen: &Observed) -> Check {
         return Check::new(NAME, "", Verdict::Pass, "none", "");
     }
     let advice = match alarms.iter().any(|alarm| alarm.name == CORRUPT) {
-        true => {
-            "Replace the member named in the alarm. If the member ID is 0, etcd cannot tell which member is \
-         corrupt: restore a snapshot"
-        }
-        false => "Disarm the alarm first. A membership change does not fix its cause",
+        true => "Replace the member named in the alarm, or rebuild it with Repair corruption on the Maintenance tab",
+        false => "Use Reclaim space on the Maintenance tab first",
     };
     let words: Vec<String> = alarms.iter().map(|alarm| format!("{} on {}", alarm.name, alarm.member)).collect();
     Check::new(NAME, "", Verdict::Fail, words.join(", "), advice)
@@ -44,7 +47,7 @@ pub(super) fn check(seen: &Observed) -> Check {
 
 /// Whether alarms are raised, and all of them are such.
 pub(crate) fn only_alarms(scene: &PlanningContext, such: impl Fn(&Alarm) -> bool) -> bool {
-    let alarms = scene.seen.as_ref().map_or_else(|_| Vec::new(), raised);
+    let alarms = of(scene);
     !alarms.is_empty() && alarms.iter().all(such)
 }
 
@@ -56,7 +59,9 @@ pub(crate) fn let_through(plan: &mut Plan, why: &str, when: &str, endpoints: &st
         check.advice = why.into();
     }
     let clear = format!("etcdctl --endpoints={endpoints} alarm disarm");
-    plan.warnings.push(format!("etcd rejects writes until the alarm is disarmed. {when}, run: {clear}"));
+    plan.warnings.push(format!(
+        "etcd rejects writes until the alarm is disarmed. {when}, use the alarm's button on the overview, or run: {clear}"
+    ));
 }
 
 /// The last step of such a change: a canary is a write, and etcd takes none before the alarm is cleared.

@@ -33,7 +33,12 @@ fn etcdctl(login: &Login, cluster: &ClusterTarget, words: &[&str]) -> String {
 pub fn healthy(login: &Login, cluster: &ClusterTarget, wanted: impl Fn(&MemberTarget) -> bool) -> String {
     let some =
         ClusterTarget { members: cluster.members.iter().filter(|m| wanted(m)).cloned().collect(), ..cluster.clone() };
-    format!("{} >/dev/null 2>&1", etcdctl(login, &some, &["endpoint", "health"]))
+    // etcdctl calls a member unhealthy while an alarm is raised, although it follows the leader.
+    format!(
+        "{{ health=$({} 2>&1) || {{ grep -q 'Active Alarm' <<<\"$health\" && \
+         ! grep 'is unhealthy' <<<\"$health\" | grep -v 'Active Alarm' >/dev/null; }}; }}",
+        etcdctl(login, &some, &["endpoint", "health"])
+    )
 }
 
 /// Exits 0 when a member says that it leads, and is no learner.

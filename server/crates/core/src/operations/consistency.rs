@@ -1,0 +1,22 @@
+//! The consistency check.
+
+use crate::{
+    error::CoreError,
+    operations::Operations,
+    permit::{Permit, act},
+};
+use quorate_domain::space::ConsistencyReport;
+use quorate_operations::effect::ClusterTarget;
+
+impl Operations {
+    /// Compares the hashes of the cluster's voting members. It changes nothing, but every member reads its whole database.
+    ///
+    /// # Errors
+    /// `NotFound`, or `Conflict` if the cluster has no quorum.
+    pub async fn consistency_check(&self, permit: &Permit<act::RunGuarded>) -> Result<ConsistencyReport, CoreError> {
+        let id = permit.cluster()?;
+        let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
+        let report = self.engine()?.planner().compare_hashes(&ClusterTarget::from(&record)).await;
+        report.map_err(|why| CoreError::conflict(format!("Cannot compare the members of {}. {why}", record.name)))
+    }
+}

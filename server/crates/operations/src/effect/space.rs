@@ -1,0 +1,55 @@
+//! Space maintenance, hash comparison and alarms, as data.
+
+use super::MemberTarget;
+use quorate_domain::wide::Wide;
+use serde::{Deserialize, Serialize};
+
+/// One request. Its cluster lists the members that were healthy when the plan was made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SpaceCall {
+    /// Compacts the history, and waits until every member has freed its pages.
+    Compact {
+        /// The oldest revision that stays; the current one if none.
+        revision: Option<Wide>,
+    },
+    /// Defragments one member. The request is sent once.
+    Defragment {
+        /// The member.
+        member: MemberTarget,
+        /// Its data directory, where free space is checked first. None if the console cannot use its host.
+        data_dir: Option<String>,
+    },
+    /// Fails if a member's database is too close to its quota.
+    CheckHeadroom {
+        /// The quota of members that do not report their own.
+        quota: Wide,
+    },
+    /// Fails unless the voting members have the same hash.
+    CompareHashes {
+        /// Names of the members that may differ. The others must be a majority.
+        except: Vec<String>,
+    },
+    /// Disarms all alarms of one type.
+    Disarm {
+        /// `NOSPACE` or `CORRUPT`.
+        alarm: String,
+    },
+}
+
+impl SpaceCall {
+    /// One line for the review page.
+    pub fn summary(&self) -> String {
+        match self {
+            Self::Compact { revision: Some(revision) } => format!("compact --physical {revision}"),
+            Self::Compact { revision: None } => "compact --physical <current revision>".into(),
+            Self::Defragment { member, .. } => format!("defrag --endpoints={}  # {}", member.client_url, member.name),
+            Self::CheckHeadroom { .. } => "endpoint status  # every database must be below 90% of its quota".into(),
+            Self::CompareHashes { except } if except.is_empty() => "endpoint hashkv  # all hashes must match".into(),
+            Self::CompareHashes { except } => {
+                format!("endpoint hashkv  # all hashes must match, except on {}", except.join(", "))
+            }
+            Self::Disarm { alarm } => format!("alarm disarm  # {alarm} only"),
+        }
+    }
+}

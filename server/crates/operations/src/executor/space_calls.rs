@@ -1,0 +1,183 @@
+//! Runs [`SpaceCall`]s.
+
+use super::StepExecutor;
+use crate::{
+    effect::{ClusterTarget, MemberTarget, Place, SpaceCall},
+    error::OperationError,
+    membership::alarms,
+    space,
+    steps::restore::seconds_for,
+};
+use quorate_domain::{cluster::MemberStatus, space::headroom_limit, wide::Wide, words::bytes};
+use quorate_etcd::{EtcdError, MemberClient};
+use std::time::{Duration, Instant};
+
+const DEADLINE: Duration = Duration::from_secs(10);
+
+impl StepExecutor {
+    pub(super) async fn space_call(
+        &self,
+        place: &Place,
+        cluster: &ClusterTarget,
+        call: &SpaceCall,
+    ) -> Result<(), OperationError> {
+        self.say(place, format!("$ etcdctl {}", call.summary()));
+        match call {
+            SpaceCall::Compact { revision } => self.compact(place, cluster, *revision).await,
+            SpaceCall::Defragment { member, data_dir } => {
+                self.defragment(place, cluster, member, data_dir.as_deref()).await
+            }
+            SpaceCall::CheckHeadroom { quota } => self.check_headroom(place, cluster, quota.0).await,
+            SpaceCall::CompareHashes { except } => {
+                let report = self.planner.compare_hashes(cluster).await.map_err(OperationError::Verify)?;
+                if !report.agrees_except(except) {
+                    return Err(OperationError::Verify(format!("{}. No alarm was disarmed", report.summary())));
+                }
+                self.say(place, report.summary());
+                Ok(())
+            }
+            SpaceCall::Disarm { alarm } => self.disarm(place, cluster, alarm).await,
+        }
+    }
+
+    async fn client_and_status(
+        &self,
+        cluster: &ClusterTarget,
+        member: &MemberTarget,
+    ) -> Result<(MemberClient, MemberStatus), OperationError> {
+        let client = self.planner.client(cluster, member).await;
+        let client = client.map_err(|why| OperationError::Verify(format!("{}: {why}", member.name)))?;
+        let status = client.status(DEADLINE).await.map_err(failed(member, "read the status"))?.status;
+        Ok((client, status))
+    }
+
+    /// The first request compacts all members. A repeated request waits until the member that receives it has finished.
+    async fn compact(
+        &self,
+        place: &Place,
+        cluster: &ClusterTarget,
+        mut revision: Option<Wide>,
+    ) -> Result<(), OperationError> {
+        for member in &cluster.members {
+            let (client, status) = self.client_and_status(cluster, member).await?;
+            let deadline = deadline_for(&status);
+            if revision.is_none() && status.revision.0 > 1 {
+                // etcd counts freed pages only after later commits, and a full cluster has none but those of a second compaction.
+                let before = Wide(status.revision.0 - 1);
+                client.compact(before, deadline).await.map_err(failed(member, "compact the history"))?;
+            }
+            let to = *revision.get_or_insert(status.revision);
+            client.compact(to, deadline).await.map_err(failed(member, "compact the history"))?;
+            self.say(place, format!("{}: compacted to revision {to}", member.name));
+        }
+        Ok(())
+    }
+
+    async fn defragment(
+        &self,
+        place: &Place,
+        cluster: &ClusterTarget,
+        member: &MemberTarget,
+        data_dir: Option<&str>,
+    ) -> Result<(), OperationError> {
+        let name = &member.name;
+        let (client, before) = self.client_and_status(cluster, member).await?;
+        if let Some((id, data_dir)) = member.host.as_ref().zip(data_dir) {
+            let host = self.planner.connect(id, name).await?;
+            let free = space::free_bytes(&host, data_dir).await;
+            let free = free.map_err(|why| OperationError::Verify(format!("{name}: {why}")))?;
+            let needed = space::room_for_copy(before.db_size_in_use.0);
+            if free < needed {
+                return Err(OperationError::Verify(format!(
+                    "{name}: the defragmentation needs {} in {data_dir}, but only {} is free. Free some disk space, then retry",
+                    bytes(needed),
+                    bytes(free)
+                )));
+            }
+        }
+        let begun = Instant::now();
+        client.defragment(deadline_for(&before)).await.map_err(|error| defragment_failure(member, error))?;
+        let seconds = begun.elapsed().as_secs_f32();
+        let after = client.status(DEADLINE).await.map_err(failed(member, "read the status"))?.status;
+        let (from, to) = (bytes(before.db_size.0), bytes(after.db_size.0));
+        self.say(place, format!("{name}: defragmented from {from} to {to} in {seconds:.1} s"));
+        Ok(())
+    }
+
+    async fn check_headroom(&self, place: &Place, cluster: &ClusterTarget, quota: u64) -> Result<(), OperationError> {
+        for member in &cluster.members {
+            let (client, status) = self.client_and_status(cluster, member).await?;
+            let (size, quota) = (status.db_size.0, client.quota(DEADLINE).await.unwrap_or(quota));
+            if size >= headroom_limit(quota) {
+                return Err(OperationError::Verify(no_headroom(&member.name, size, quota)));
+            }
+            self.say(place, format!("{}: {} of a {} quota", member.name, bytes(size), bytes(quota)));
+        }
+        Ok(())
+    }
+
+    async fn disarm(&self, place: &Place, cluster: &ClusterTarget, name: &str) -> Result<(), OperationError> {
+        let Some(member) = cluster.members.first() else { return Ok(()) };
+        let (client, _) = self.client_and_status(cluster, member).await?;
+        let seen = self.planner.observe(cluster).await.map_err(OperationError::Verify)?;
+        let raised: Vec<_> = alarms::raised(&seen).into_iter().filter(|alarm| alarm.name == name).collect();
+        if raised.is_empty() {
+            self.say(place, format!("no {name} alarm is raised"));
+        }
+        for alarm in &raised {
+            client.disarm(alarm, DEADLINE).await.map_err(failed(member, "disarm the alarm"))?;
+            self.say(place, format!("disarmed the {name} alarm of member {}", alarm.member));
+        }
+        Ok(())
+    }
+}
+
+/// Generous, because etcd continues the work after the client has given up.
+fn deadline_for(status: &MemberStatus) -> Duration {
+    super::seconds(seconds_for(status.db_size.0).max(600))
+}
+
+fn failed(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> OperationError + use<> {
+    let prefix = format!("{}: cannot {action}", member.name);
+    move |error| OperationError::Verify(format!("{prefix}: {error}"))
+}
+
+/// Never a transient error, which the executor would retry.
+fn defragment_failure(member: &MemberTarget, error: EtcdError) -> OperationError {
+    if !error.may_have_happened() {
+        return failed(member, "defragment the database")(error);
+    }
+    OperationError::Verify(format!(
+        "{}: no response to the defragmentation request ({error}). etcd may still be working on it, so the request was not \
+         repeated. Wait until the member responds and check its database size, then retry or skip this step",
+        member.name
+    ))
+}
+
+fn no_headroom(member: &str, size: u64, quota: u64) -> String {
+    let (relation, skip) = match size >= quota {
+        true => ("exceeds", ""),
+        false => ("is more than 90% of", ". To disarm the alarm anyway, skip this step"),
+    };
+    format!(
+        "{member}: after compaction and defragmentation, the live data ({}) {relation} the quota ({}). Choose Finish manually. \
+         Then raise the quota to at least {} under Change settings, or delete keys; the Maintenance tab lists the largest \
+         prefixes. Afterwards, run Reclaim space again{skip}",
+        bytes(size),
+        bytes(quota),
+        bytes((size + size / 4).next_power_of_two()),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::sample;
+
+    #[test]
+    fn a_defragmentation_that_timed_out_is_not_retried() {
+        let member = &sample::scene(1, &[]).target().members[0];
+        let error = defragment_failure(member, EtcdError::Deadline { deadline: DEADLINE });
+        assert!(!error.transient() && error.to_string().contains("not repeated"), "{error}");
+    }
+}

@@ -1,0 +1,84 @@
+//! Discards the history before a revision.
+
+use crate::{
+    context::Planner, effect::SpaceCall, error::PlanError, membership::PlanningContext, observe::Observed, plan::Plan,
+    space,
+};
+use quorate_domain::{
+    cluster::NOSPACE,
+    operation::OperationKind,
+    space::{CompactParams, DEFAULT_KEEP_REVISIONS},
+    wide::Wide,
+};
+
+const KIND: OperationKind = OperationKind::Compact;
+
+pub(super) async fn plan(planner: &Planner, mut params: CompactParams) -> Result<Plan, PlanError> {
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
+    let mut plan = compose(&scene, &mut params)?;
+    let leader = space::leader(planner, &scene).await;
+    plan.checks.extend(space::kubernetes_check(leader.as_ref()).await);
+    if let (Some(leader), Some(revision)) = (&leader, params.revision)
+        && (revision.0 == 1 || leader.is_compacted_to(revision, space::DEADLINE).await.unwrap_or(false))
+    {
+        plan.warnings = vec![format!(
+            "There is no history before revision {revision}, so this compaction frees no space. Keep fewer revisions."
+        )];
+    }
+    Ok(plan)
+}
+
+fn compose(scene: &PlanningContext, params: &mut CompactParams) -> Result<Plan, PlanError> {
+    let Some(current) = scene.seen.as_ref().ok().and_then(Observed::leader).map(|leader| leader.status.revision) else {
+        return super::done(KIND, scene, format!("{}: compact the history", scene.record.name), params);
+    };
+    let keep = params.keep_revisions.map_or(DEFAULT_KEEP_REVISIONS, |keep| keep.0);
+    let revision = *params.revision.get_or_insert(Wide(current.0.saturating_sub(keep).max(1)));
+    if revision.0 == 0 || revision > current {
+        return Err(PlanError::field(
+            "revision",
+            format!("Enter a revision from 1 to {current}, the current revision"),
+        ));
+    }
+    let mut plan = super::done(KIND, scene, format!("{}: compact to revision {revision}", scene.record.name), params)?;
+    space::allow(&mut plan, scene, &[NOSPACE]);
+    let title = format!("Compact the history to revision {revision}");
+    plan.steps = vec![
+        space::step(scene, "compact", &title, vec![SpaceCall::Compact { revision: Some(revision) }]),
+        space::verify_step(scene, &scene.down(), "compact"),
+    ];
+    plan.point_of_no_return = Some(0);
+    plan.warnings.push(format!(
+        "The history before revision {revision} is deleted permanently; the current revision is {current}. Watchers that \
+         are further behind are canceled."
+    ));
+    plan.notes.push("Compaction frees pages inside the database. Defragment afterwards to shrink the file.".into());
+    Ok(plan)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::space::sample;
+
+    fn plan_of(keep: Option<u64>, revision: Option<u64>) -> Result<Plan, PlanError> {
+        let scene = sample::scene(3, &[], &[]);
+        let cluster = scene.record.id.clone();
+        compose(&scene, &mut CompactParams { cluster, keep_revisions: keep.map(Wide), revision: revision.map(Wide) })
+    }
+
+    /// The default compaction.
+    pub(crate) fn sample_plan() -> Plan {
+        plan_of(None, None).expect("a plan")
+    }
+
+    #[test]
+    fn the_revision_is_fixed_at_the_review_and_must_exist() {
+        let revision = |keep, revision| plan_of(keep, revision).ok().map(|plan| plan.params["revision"].clone());
+        assert_eq!(revision(None, None), Some("4000".into()));
+        assert_eq!(revision(Some(0), None), Some("5000".into()));
+        assert_eq!(revision(Some(9000), None), Some("1".into()));
+        assert_eq!(revision(Some(0), Some(17)), Some("17".into()));
+        assert_eq!((revision(None, Some(0)), revision(None, Some(5001))), (None, None));
+    }
+}

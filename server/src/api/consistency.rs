@@ -1,0 +1,26 @@
+//! The consistency check.
+
+use crate::{
+    api::{
+        caller::{Caller, Id},
+        problem::ApiProblem,
+    },
+    state::AppState,
+};
+use axum::{Json, extract::State};
+use quorate_core::permit::act;
+use quorate_domain::{ClusterId, Scope, space::ConsistencyReport};
+
+/// Check the consistency of a cluster
+///
+/// Compares the key-value hashes of all voting members at one revision. Changes nothing. Every member reads its whole database.
+#[utoipa::path(post, path = "/api/v1/clusters/{id}/consistency-check", tag = "clusters", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = ConsistencyReport)))]
+pub async fn check_cluster_consistency(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<ConsistencyReport>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::RunGuarded>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.operations.consistency_check(&permit).await?))
+}
