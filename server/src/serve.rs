@@ -150,6 +150,7 @@ fn config(settings: &Settings) -> Config {
     let mut config = Config::new(settings.data_dir.clone());
     config.public_url = settings.public_url().to_string();
     config.etcd_download_url.clone_from(&settings.etcd_download_url);
+    config.reboot_wait = std::time::Duration::from_secs(settings.reboot_wait_seconds.into());
     config.patroni_namespaces.clone_from(&settings.patroni_namespace);
     let environment =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));

@@ -10,6 +10,9 @@ pub use quorate_remote::releases::OFFICIAL_BASE as UPSTREAM_RELEASES;
 
 pub use quorate_vault::AwsChain;
 
+/// The default of the setting `reboot_wait_seconds`.
+pub const REBOOT_WAIT_SECONDS: u32 = 60;
+
 /// The console's settings.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -19,6 +22,8 @@ pub struct Config {
     pub public_url: String,
     /// Base of the download URL unless an install names another.
     pub etcd_download_url: String,
+    /// How long a step waits for an unavailable host or member.
+    pub reboot_wait: Duration,
     /// Patroni namespaces to search in addition to the default one.
     pub patroni_namespaces: Vec<String>,
     /// The console's version, shown and compared by open tabs.
@@ -47,6 +52,7 @@ impl Config {
             data_dir,
             public_url: String::new(),
             etcd_download_url: UPSTREAM_RELEASES.into(),
+            reboot_wait: Duration::from_secs(REBOOT_WAIT_SECONDS.into()),
             patroni_namespaces: Vec::new(),
             version: env!("CARGO_PKG_VERSION").into(),
             abort_after_log_entries: None,

@@ -261,6 +261,11 @@ pub trait Inventory: Send + Sync {
 
     /// Where archives that are pushed are kept.
     fn release_cache(&self) -> PathBuf;
+
+    /// How long a step waits for an unavailable host or member.
+    fn reboot_wait(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
 }
 
 /// Told after the log has it; must not block.

@@ -24,6 +24,7 @@ mod failure;
 mod jobs;
 mod key_calls;
 mod member_calls;
+mod outage;
 mod pki_calls;
 mod printed;
 mod served;
@@ -107,7 +108,7 @@ pub struct StepExecutor {
     pub task: Task,
 }
 
-/// How often work on a host is tried when its connection breaks.
+/// The minimum number of attempts when the connection to a host breaks.
 pub const TRIES: u32 = 3;
 /// The pause between two polls of a wait: a twentieth of the time waited so far, within these limits.
 const SHORTEST_POLL: Duration = Duration::from_millis(25);
@@ -131,14 +132,10 @@ impl StepExecutor {
     /// # Errors
     /// The first action that did not do.
     pub async fn run(&self, place: &Place, work: Work<'_>) -> Result<(), OperationError> {
-        let mut tried = 1;
+        let mut outage = outage::Outage::default();
         loop {
             match self.run_once(place, work).await {
-                Err(error) if error.transient() && tried < TRIES => {
-                    self.say(place, format!("{error}; retrying"));
-                    tokio::time::sleep(pause_after(tried)).await;
-                    tried += 1;
-                }
+                Err(error) if error.transient() => self.before_retry(place, &mut outage, error).await?,
                 result => return result,
             }
         }
@@ -176,7 +173,7 @@ impl StepExecutor {
                 self.drop_ended_job(place, &action.effect, number).await?;
                 continue;
             }
-            self.effect(place, &action.effect, number).await?;
+            self.effect_with_retries(place, &action.effect, number).await?;
         }
         Ok(())
     }
@@ -218,13 +215,7 @@ impl StepExecutor {
                 self.say(place, format!("uploaded {}.tar.gz to {path}", version.archive_stem(*arch)));
                 Ok(())
             }
-            Effect::Guard { condition, otherwise } => match self.holds(place, condition).await? {
-                Ok(()) => Ok(()),
-                Err(why) => {
-                    self.say(place, why);
-                    Err(OperationError::Verify(format!("{}: {otherwise}", place.name())))
-                }
-            },
+            Effect::Guard { condition, otherwise } => self.guard(place, condition, otherwise).await,
             Effect::Wait { condition, deadline_seconds } => self.wait(place, condition, *deadline_seconds).await,
             Effect::Canary { cluster, key } => self.canary(place, cluster, key).await,
             Effect::ClearAlarms { cluster, quota, corrupt } => {

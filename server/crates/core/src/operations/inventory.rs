@@ -361,6 +361,10 @@ impl Inventory for ConsoleInventory {
     fn release_cache(&self) -> PathBuf {
         self.0.config.release_cache()
     }
+
+    fn reboot_wait(&self) -> std::time::Duration {
+        self.0.config.reboot_wait
+    }
 }
 
 fn record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -> ClusterRecord {
