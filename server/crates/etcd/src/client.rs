@@ -60,7 +60,7 @@ impl MemberClient {
         &self.shared.endpoint
     }
 
-    /// The member's own state. Answered without quorum, by learners too.
+    /// The member's own state. Needs quorum only if etcd requires a login for it; see [`Self::status_without_quorum`].
     ///
     /// # Errors
     /// [`EtcdError`]; dropping the future gives the request up.
@@ -71,9 +71,10 @@ impl MemberClient {
             StatusReply::read(&reply, asked.elapsed())
         })
         .await
+        .map_err(crate::status::explain_denial)
     }
 
-    /// The same of a learner that wants a login, which etcd does for its status from 3.5.28 and 3.6.9 on. A learner logs nobody in
+    /// The same of a learner that wants a login, which etcd does for its status from 3.5.28 and 3.6.0 on. A learner logs nobody in
     /// ([`EtcdError::is_for_voters`]), and takes what `voter` gives as soon as it has heard of it; this client shows that from then on.
     ///
     /// # Errors
@@ -190,7 +191,7 @@ impl MemberClient {
             let state = self.state();
             (state.generation, Line { channel: state.channel.clone(), token: state.token.clone() })
         };
-        // The login is asked for only when it is missed: without quorum etcd logs nobody in, and still tells its status.
+        // Log in only when etcd requires it, because a login needs quorum.
         let answer = bounded(deadline, async {
             // On the heap: two calls and what may come between would else lie side by side in every future around this one.
             match Box::pin(ask.clone()(line.clone())).await {

@@ -13,6 +13,7 @@ mod error;
 mod http;
 mod key_watch;
 mod kv;
+mod leaderless;
 mod leases;
 mod line;
 mod log_line;
