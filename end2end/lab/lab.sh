@@ -11,6 +11,7 @@ MIRROR_PORT=${LAB_MIRROR_PORT:-8000}
 OWNER=${LAB_OWNER:-lab.sh in $LAB}    # who says so in the lock; `make demo` and `make test` name themselves
 OWNER_FILE=/run/quorate-lab.owner
 MAX=9
+MEMDISK=16g                           # only the used part takes memory
 HERE=$(cd "$(dirname "$0")" && pwd)
 CG=$LAB/cg CACHE=$LAB/cache HOSTS=$LAB/hosts
 
@@ -36,9 +37,11 @@ usage: lab.sh COMMAND                      (I, J: host numbers 1..$MAX; host I i
   unplug I           disconnect host I from the network
   slow I MS [LOSS%]  add MS milliseconds of latency in each direction, and optional packet loss
   slowdisk I IOPS    limit write operations per second (0: no limit)
+  memdisk I          move the disk of host I into memory, and reboot the host
+  filldisk I         leave no free space on a disk that is in memory
   ports I N          also accept SSH logins on N ports starting at 3001, to simulate N hosts
   install I PKG..    install Debian packages on host I; the first use downloads and caches them
-  heal I             undo partition, unplug and slow for host I
+  heal I             undo partition, unplug, slow and filldisk for host I
   env                print the addresses, key, user names and mirror URL as shell variables
 environment: LAB_DIR (default /var/lib/quorate-lab), LAB_OWNER, LAB_MIRROR_PORT, LAB_ARCHIVE (a Debian archive, if apt has no bookworm)
 END
@@ -93,10 +96,10 @@ up() {
 cmd=${1:-help}; [[ $# = 0 ]] || shift
 case $cmd in
   up|setup|check) preconditions ;;
-  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|ports|install|pause|resume|status|exec)
+  down|purge|kill|start|wipe|partition|unplug|heal|slow|slowdisk|memdisk|filldisk|ports|install|pause|resume|status|exec)
     [[ $(id -u) = 0 ]] || die "'$cmd' needs root, but the user is $(id -un); run it with sudo" ;;
 esac
-case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow) mkdir -p "$LAB"; lock ;; esac
+case $cmd in up|down|purge|setup|kill|start|wipe|partition|unplug|heal|slow|memdisk) mkdir -p "$LAB"; lock ;; esac
 case $cmd in
   check) say "all preconditions are met" ;;
   setup) setup 9>&- ;;
@@ -130,6 +133,8 @@ case $cmd in
   unplug) nums "${1:-}"; ip link set "v$1" down ;;
   slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a delay in milliseconds"; slow "$1" "$2" "${3:-0}" 9>&- ;;
   slowdisk) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a number of writes per second"; slowdisk "$1" "$2" ;;
+  memdisk) nums "${1:-}"; memdisk "$1"; boot "$1" 9>&-; unlock; wait_ssh "$1" ;;
+  filldisk) nums "${1:-}"; filldisk "$1" ;;
   ports) nums "${1:-}"; [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || die "expected a number of ports"; more_ports "$1" "$2" ;;
   install) nums "${1:-}"; [[ $# -gt 1 ]] || die "missing package name"; install_packages "$@" ;;
   heal)

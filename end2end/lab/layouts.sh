@@ -26,6 +26,7 @@ variants:
   data-link    the data directory is a symbolic link
   data-mount   the data directory is a mount point
   secure-path  sudo's PATH lacks /usr/local/bin
+  v3.X.Y       this etcd release instead of $VERSION; not with the debian layout
   login        authentication is enabled; $CLIENT/password has the password of root
 END
   exit 2
@@ -51,7 +52,8 @@ choose_layout() {
     *) usage ;;
   esac
   for variant in $(tr + ' ' <<<"${spec#"$layout"}"); do
-    [[ $variant =~ ^(fast|no-loopback|wal-dir|data-link|data-mount|secure-path|login)$ ]] || usage
+    [[ $variant =~ ^(fast|no-loopback|wal-dir|data-link|data-mount|secure-path|login|v3\.[0-9.]+)$ ]] || usage
+    [[ $variant != v3.* ]] || VERSION=${variant#v}
   done
   ! has no-loopback || loopback=''
   scheme=http${tls_dir:+s}

@@ -19,7 +19,7 @@ export class TestConsole {
   async start() {
     const log = openSync(this.logFile, "a");
     // The same port after a restart, so that the page and its event stream find it again.
-    this.running = await startConsole({ dataDir: this.dataDir, port: this.running?.port, log, args: ["--etcd-download-url", MIRROR] });
+    this.running = await startConsole({ dataDir: this.dataDir, port: this.running?.port, log, args: ["--etcd-download-url", MIRROR, "--reboot-wait-seconds", "0"] });
     this.url = this.running.url;
   }
   stop(signal: NodeJS.Signals = "SIGTERM") {

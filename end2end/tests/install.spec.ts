@@ -91,8 +91,10 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
   await page.getByRole("radio", { name: "3.5.16" }).check();
   await page.getByLabel("Download URL").fill(MIRROR);
   // What this source lacks is said, the newest 3.5 that it has is proposed, and what was chosen stays.
-  await expect(page.locator(".choice", { hasText: "3.5.33" })).toContainText("not available from this source");
-  await expect(page.locator(".choice", { hasText: "3.5.30" }).filter({ hasText: "recommended" })).toHaveCount(1);
+  await expect(page.locator(".choice", { has: page.getByRole("radio", { name: "3.5.33" }) })).toContainText("not available from this source");
+  await expect(page.getByRole("radio", { name: "3.5.36 recommended" })).toHaveCount(1);
+  await expect(page.locator(".choice", { has: page.getByRole("radio", { name: "3.5.30" }) })).toContainText("2 known issues");
+  await expect(page.getByText(/changelogs as of \d{4}-/)).toBeVisible();
   await expect(page.getByRole("radio", { name: "3.5.16" })).toBeChecked();
   await expect(page.getByRole("checkbox", { name: "Take a snapshot every day" })).toBeChecked();
   await expect(page.getByRole("checkbox", { name: "Use mutual TLS" })).toBeChecked();

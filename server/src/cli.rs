@@ -124,6 +124,9 @@ struct Serve {
     /// Base URL for etcd release downloads, with the upstream directory layout
     #[arg(long, env = "QUORATE_ETCD_DOWNLOAD_URL", value_name = "URL")]
     etcd_download_url: Option<String>,
+    /// How long a step waits for an unavailable host or member before the operation pauses [default: 60]
+    #[arg(long, env = "QUORATE_REBOOT_WAIT_SECONDS", value_name = "SECONDS")]
+    reboot_wait_seconds: Option<u32>,
     /// Patroni namespace to search in clusters with more than 10,000 keys, in addition to /service/; repeatable
     #[arg(long, env = "QUORATE_PATRONI_NAMESPACE", value_name = "PREFIX", value_delimiter = ',')]
     patroni_namespace: Vec<String>,
@@ -200,6 +203,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         overrides.public_url.clone_from(&serve.public_url);
         overrides.trusted_proxy.clone_from(&serve.trusted_proxy);
         overrides.etcd_download_url.clone_from(&serve.etcd_download_url);
+        overrides.reboot_wait_seconds = serve.reboot_wait_seconds;
         overrides.patroni_namespace.clone_from(&serve.patroni_namespace);
         overrides.aws_credential_buckets.clone_from(&serve.aws_credential_buckets);
         overrides.tls_cert.clone_from(&serve.tls.tls_cert);

@@ -29,6 +29,8 @@ pub struct Settings {
     pub trusted_proxy: Vec<Cidr>,
     /// Where etcd's releases are downloaded from.
     pub etcd_download_url: String,
+    /// How long a step waits for an unavailable host or member before the operation pauses.
+    pub reboot_wait_seconds: u32,
     /// Patroni namespaces to search in addition to `/service/`.
     pub patroni_namespace: Vec<String>,
     /// What is logged, in `tracing`'s filter words.
@@ -75,6 +77,7 @@ impl Default for Settings {
             public_url: None,
             trusted_proxy: Vec::new(),
             etcd_download_url: quorate_core::config::UPSTREAM_RELEASES.into(),
+            reboot_wait_seconds: quorate_core::config::REBOOT_WAIT_SECONDS,
             patroni_namespace: Vec::new(),
             log: "info".into(),
             master_key: None,
@@ -108,6 +111,9 @@ pub struct Overrides {
     /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_download_url: Option<String>,
+    /// See [`Settings`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reboot_wait_seconds: Option<u32>,
     /// See [`Settings`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub patroni_namespace: Vec<String>,

@@ -162,7 +162,7 @@ fn view(form: Form, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> 
                 <TextArea label="Client certificate" name="certificate" value=form.certificate error=t.field("certificate") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. Required if the members verify client certificates."/>
                 <TextArea label="Private key" name="key" value=form.key error=t.field("key") rows=4 placeholder="-----BEGIN PRIVATE KEY-----" hint="PEM. The key of the client certificate."/>
                 <div class="form-grid">
-                    <Field label="User" name="user" value=form.user error=t.field("user") hint="An etcd user. Changes require the root role."/>
+                    <Field label="User" name="user" value=form.user error=t.field("user") hint="Changes require the root role. On etcd 3.5.28–3.5.31 and 3.6.0–3.6.11, monitoring does too."/>
                     <Field label="Password" name="password" kind="password" autocomplete="off" value=form.password error=t.field("password") hint="Used only if etcd authentication is enabled."/>
                 </div>
                 </div>

@@ -64,6 +64,7 @@ heal() {
   local j
   for j in $(all_hosts); do [[ $1 = "$j" ]] || { wrong_neighbour del "$1" "$j"; wrong_neighbour del "$j" "$1"; }; done
   unslow "$1"
+  ! mountpoint -q "$HOSTS/$1" || mount -o "remount,size=$MEMDISK" "$HOSTS/$1"
 }
 
 slow() { # no netem in this kernel: a small relay between the cable and the bridge holds the frames back
@@ -82,6 +83,21 @@ slowdisk() {
   [[ -d /sys/fs/cgroup/blkio/lab-h$1 ]] || die "slowdisk needs the cgroup v1 blkio controller"
   dev=$(findmnt -no MAJ:MIN -T "$HOSTS" | tail -1)
   echo "$dev $2" >"/sys/fs/cgroup/blkio/lab-h$1/blkio.throttle.write_iops_device"
+}
+
+memdisk() { # a file system of its own, so that the host's disk can be full while this machine's is not
+  local d=$HOSTS/$1
+  power_cut "$1"
+  umount "$d/root"
+  mv "$d" "$d.old"; mkdir "$d"
+  mount -t tmpfs -o "size=$MEMDISK,mode=0755" "lab$1" "$d"
+  cp -a "$d.old/." "$d"; rm -rf "$d.old"
+}
+
+filldisk() {
+  mountpoint -q "$HOSTS/$1" || die "run 'memdisk $1' first"
+  # The size cannot go below the usage, which a running host changes.
+  until mount -o "remount,size=$(df --output=used -k "$HOSTS/$1" | tail -1 | xargs)k" "$HOSTS/$1" 2>/dev/null; do sleep 0.05; done
 }
 
 # ---------------------------------------------------------------- hosts
@@ -160,6 +176,7 @@ remove() {
   uncable "$i" # packet filters that the host set up live in its network namespace
   umount "$HOSTS/$i/root" 2>/dev/null || true
   mountpoint -q "$HOSTS/$i/root" && die "host $i's disk is still in use"
+  ! mountpoint -q "$HOSTS/$i" || { rm -rf "${HOSTS:?}/$i"/*; umount --lazy "$HOSTS/$i"; }
   rm -rf "${HOSTS:?}/$i"
   rmdir "/sys/fs/cgroup/blkio/lab-h$i" 2>/dev/null || true
 }

@@ -12,7 +12,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     quorum::Tolerance,
-    version::{Severity, Version},
+    version::{DATA_DATE, Severity, Version},
 };
 
 /// The hosts, and what so many members are worth.
@@ -69,7 +69,7 @@ pub(super) fn version_choice(form: Form) -> AnyView {
                     <span class="choice-name">{v.to_string()}</span>
                     <span class="muted">{move || known(v)}</span>
                 </label>
-                {marks(v)}
+                {move || if on.get() { marks(v) } else { summary(v) }}
             </div>
         }
         .boxed()
@@ -99,12 +99,13 @@ pub(super) fn version_choice(form: Form) -> AnyView {
                         on:change=move |_| { choose_another.try_run(true); }/>
                     <span class="choice-name">"Other"</span>
                 </label>
-                <input type="text" class="choice-other" aria-label="Other version" placeholder="3.5.30" autocomplete="off"
+                <input type="text" class="choice-other" aria-label="Other version" placeholder="3.5.32" autocomplete="off"
                     prop:value=move || if offered() { String::new() } else { version.get() }
                     on:input=move |event| version.set(event_target_value(&event))/>
                 {move || typed_marks()}
             </div>
         </fieldset>
+        <p class="muted">{format!("Known issues are from etcd's changelogs as of {DATA_DATE}.")}</p>
         <p class="field-error" aria-live="polite">{move || error.get()}</p>
     }
     .boxed()
@@ -120,10 +121,21 @@ fn no_package(chosen: bool) -> &'static str {
     }
 }
 
+/// The number of known issues, for a version that is not selected.
+fn summary(version: Version) -> AnyView {
+    let marks = version.marks();
+    let tone = if marks.iter().all(|mark| mark.severity == Severity::Note) { Tone::Info } else { Tone::Risk };
+    match marks.len() {
+        0 => badge(Tone::Ok, "No known issues".into()),
+        1 => badge(tone, "1 known issue".into()),
+        count => badge(tone, format!("{count} known issues")),
+    }
+}
+
 fn marks(version: Version) -> AnyView {
     let marks = version.marks();
     if marks.is_empty() {
-        return badge(Tone::Ok, "No known issues".into());
+        return summary(version);
     }
     let line = |mark: quorate_domain::version::Mark| {
         let (tone, word) = match mark.severity {

@@ -69,10 +69,9 @@ impl Version {
         end_of_life.into_iter().chain(issues).chain((!self.is_known()).then_some(UNKNOWN)).collect()
     }
 
-    /// Whether the Status call needs the root role while authentication is enabled (CHANGELOG-3.5, CHANGELOG-3.6).
-    pub fn status_needs_root(self) -> bool {
-        (Self::new(3, 5, 28)..Self::new(3, 5, 32)).contains(&self)
-            || (Self::new(3, 6, 0)..Self::new(3, 6, 12)).contains(&self)
+    /// Whether a keys-only range comes from the in-memory index, which has no leases.
+    pub fn omits_leases(self) -> bool {
+        self.line() >= (3, 7)
     }
 
     /// Whether this console installs it (design: 3.5 and later lines of 3; older ones can only be looked at).

@@ -4,9 +4,10 @@
 
 use crate::{client::MemberClient, error::EtcdError};
 use etcd_client::{
-    Client, Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, PutOptions, ResponseHeader, Txn,
-    TxnOp, TxnOpResponse,
+    Client, Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, PutOptions, ResponseHeader,
+    SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
 };
+use quorate_domain::version::Version;
 use std::time::Duration;
 
 /// The largest answer that is taken. tonic's own limit of 4 MiB is less than what etcd sends.
@@ -213,6 +214,36 @@ impl MemberClient {
             reply(kv(&etcd).get(from, Some(options)).await?)
         })
         .await
+    }
+
+    /// Whether this member's keys-only ranges lack the leases, so that [`Self::add_leases`] is needed.
+    pub async fn omits_leases(&self, deadline: Duration) -> bool {
+        let version = self.status(deadline).await.ok().and_then(|reply| reply.status.version.parse().ok());
+        version.is_some_and(Version::omits_leases)
+    }
+
+    /// Adds the leases to `page`, the reply to the keys-only `range`.
+    ///
+    /// # Errors
+    /// As [`Self::range`].
+    pub async fn add_leases(&self, range: &Range, page: &mut RangeReply, deadline: Duration) -> Result<(), EtcdError> {
+        let (Some(first), Some(last)) = (page.pairs.first(), page.pairs.last()) else { return Ok(()) };
+        let same_keys = Range {
+            from: first.key.clone(),
+            end: RangeEnd::Before([&last.key[..], &[0]].concat()),
+            revision: if range.revision == 0 { page.revision } else { range.revision },
+            keys_only: true,
+            serializable: true,
+            ..Range::default()
+        };
+        // To sort by value, etcd must read the stored records, which have the leases. It still sends no values.
+        let sorted = self.call(deadline, async |etcd| {
+            let (from, options) = same_keys.options();
+            reply(kv(&etcd).get(from, Some(options.with_sort(SortTarget::Value, SortOrder::Ascend))).await?)
+        });
+        page.pairs = sorted.await?.pairs;
+        page.pairs.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        Ok(())
     }
 
     /// Several keys as they are at one moment; those that are there, in the order of `keys`. At most 128 (etcd's default

@@ -57,3 +57,15 @@ impl StatusReply {
 fn wide(value: i64) -> Wide {
     Wide(u64::try_from(value).unwrap_or(0))
 }
+
+/// Adds the reason to a denied `Status` request (etcd's CHANGELOG-3.5 and CHANGELOG-3.6).
+pub(crate) fn explain_denial(mut error: EtcdError) -> EtcdError {
+    if error.is_denied()
+        && let EtcdError::Refused { message, .. } = &mut error
+    {
+        message.push_str(
+            " (etcd 3.5.28 to 3.5.31 and 3.6.0 to 3.6.11 report their status only to a user with the root role)",
+        );
+    }
+    error
+}

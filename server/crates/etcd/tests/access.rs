@@ -5,7 +5,7 @@ use quorate_etcd::{
     etcd_client::{Permission, UserAddOptions},
 };
 use quorate_testkit::{
-    etcd::{CALL, EtcdCluster, PATIENCE, SecuredEtcd},
+    etcd::{CALL, ETCD_3_6, EtcdCluster, PATIENCE, SecuredEtcd},
     pki::Pki,
     until::{until, until_some},
 };
@@ -123,4 +123,27 @@ async fn a_certificate_counts_as_the_user_it_names_where_etcd_asks_for_users() {
     assert_eq!(granted.iter().map(|range| range.from.as_slice()).collect::<Vec<_>>(), [&b"/a/"[..]]);
     assert_eq!(certified("stranger").granted(CALL).await.expect("a stranger"), Some(Vec::new()));
     assert_eq!(certified("root").granted(CALL).await.expect("root"), None, "root may everything");
+}
+
+#[tokio::test]
+async fn a_member_without_quorum_reports_its_status_although_no_login_is_possible() {
+    let mut cluster = EtcdCluster::start_version(ETCD_3_6, 2).await;
+    let id = cluster.id(0).await;
+    let login = cluster.enable_users(0).await;
+    cluster.member_mut(1).kill();
+    let client = client(cluster.member(0).client_url(), &login);
+    let reply = until_some(PATIENCE, "a status", async || client.status_without_quorum(CALL).await.ok()).await;
+    assert_eq!((reply.member_id, reply.status.leader, reply.status.version.as_str()), (id, None, ETCD_3_6));
+}
+
+#[tokio::test]
+async fn a_denied_status_names_the_releases_that_need_the_root_role() {
+    let cluster = EtcdCluster::start_version("3.5.30", 1).await;
+    let added =
+        cluster.client(0).call(CALL, async |etcd| Ok(etcd.auth_client().user_add("anna", "a", None).await?)).await;
+    added.expect("a user");
+    cluster.enable_users(0).await;
+    let login = Material { user: "anna".into(), password: "a".into(), ..Material::default() };
+    let message = refusal(&client(cluster.member(0).client_url(), &login)).await;
+    assert!(message.contains("permission denied") && message.contains("root role"), "{message}");
 }

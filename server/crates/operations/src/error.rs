@@ -66,6 +66,9 @@ pub enum OperationError {
     /// The cluster answered, and not as it must.
     #[error("{0}")]
     Verify(String),
+    /// The action is not possible while a member is down, and is safe to repeat.
+    #[error("{0}")]
+    MemberDown(String),
     /// Somebody cancelled, and the step could stop halfway.
     #[error("cancelled by a user")]
     Cancelled,
@@ -92,6 +95,6 @@ pub enum OperationError {
 impl OperationError {
     /// Whether trying again soon can help without anybody doing anything.
     pub fn transient(&self) -> bool {
-        matches!(self, Self::Host { source, .. } if source.transient())
+        matches!(self, Self::Host { source, .. } if source.transient()) || matches!(self, Self::JobLost { .. })
     }
 }

@@ -169,11 +169,14 @@ impl Planner {
             Ok(client) => client,
             Err(why) => return Answer { wrong_password: false, status: Err(why.clone()), list: Err(why) },
         };
-        let (status, list) = tokio::join!(client.status(DEADLINE), client.members(Consistency::Linearizable, DEADLINE));
+        let (status, list) =
+            tokio::join!(client.status_without_quorum(DEADLINE), client.members(Consistency::Linearizable, DEADLINE));
         let status = match status {
             Err(error) if error.is_for_voters() => Box::pin(self.ask_learner(cluster, member, &client)).await,
             answer => answer.map_err(|e| e.to_string()),
         };
+        let leaderless = status.as_ref().is_ok_and(|reply| reply.status.leader.is_none());
+        let list = list.map_err(|error| if leaderless && error.is_silence() { EtcdError::NoLeader } else { error });
         let wrong_password = list.as_ref().is_err_and(EtcdError::is_wrong_password);
         Answer { wrong_password, status, list: list.map_err(|e| e.to_string()) }
     }

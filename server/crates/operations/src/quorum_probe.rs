@@ -35,7 +35,7 @@ impl Planner {
     pub(crate) async fn probe_quorum(&self, cluster: &ClusterTarget, off: &[String]) -> QuorumProbe {
         let contact = async |member: &MemberTarget| {
             let client = self.client(cluster, member).await.ok()?;
-            let status = client.status(REQUEST).await;
+            let status = client.status_without_quorum(REQUEST).await;
             let responded = !status.as_ref().is_err_and(EtcdError::is_silence);
             responded.then(|| Response { member: member.clone(), client, status })
         };

@@ -72,6 +72,8 @@ impl App {
             .arg(&self.data_dir)
             // Tests must not download releases from the internet.
             .env("QUORATE_ETCD_DOWNLOAD_URL", "http://127.0.0.1:1")
+            // Most tests that take a host down expect the operation to pause.
+            .env("QUORATE_REBOOT_WAIT_SECONDS", "0")
             .envs(self.environment.iter().map(|(k, v)| (k, v)))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("log file"))

@@ -211,7 +211,17 @@ impl Lab {
         self.on("ports", host, &[ports.to_string()]).await;
     }
 
-    /// Undoes partition, unplug and slow.
+    /// Moves the host's disk into memory, so that it can be filled. Reboots the host.
+    pub async fn use_memory_disk(&self, host: &LabHost) {
+        self.on("memdisk", host, &[]).await;
+    }
+
+    /// Leaves no free space on the host. Needs [`Lab::use_memory_disk`].
+    pub async fn fill_disk(&self, host: &LabHost) {
+        self.on("filldisk", host, &[]).await;
+    }
+
+    /// Undoes partition, unplug, slow and a full disk.
     pub async fn heal(&self, host: &LabHost) {
         self.on("heal", host, &[]).await;
     }

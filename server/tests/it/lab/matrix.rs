@@ -2,7 +2,7 @@
 
 use super::{PATIENCE, cluster::Cluster};
 use futures::{FutureExt, future::join_all};
-use quorate_testkit::{app::text, lab::LabHost, until::until};
+use quorate_testkit::{app::text, etcd::programs_for_console, lab::LabHost, until::until};
 use serde_json::{Value, json};
 use std::{panic::AssertUnwindSafe, time::Instant};
 
@@ -19,6 +19,9 @@ struct Matrix {
 impl Matrix {
     async fn adopt(layout: &str, hosts: usize, members: usize) -> Self {
         let cluster = Cluster::adopted(layout, hosts, members).await;
+        if let Some(version) = layout.split('+').find_map(|variant| variant.strip_prefix('v')) {
+            programs_for_console(cluster.site.app.data_dir(), version);
+        }
         cluster.import_ca().await;
         cluster.site.etcdctl(0, "put kept yes").await;
         let matrix = Self { cluster, members: (0..members).collect(), snapshot: String::new() };
@@ -286,4 +289,7 @@ layouts! {
     soak_any_address: "any-address",
     soak_login_wal_dir_and_linked_data: "env-tls+fast+login+wal-dir+data-link",
     soak_mounted_data: "rpm+data-mount",
+    soak_etcd_3_5: "yaml-tls+login+v3.5.36",
+    soak_etcd_3_6: "flags+login+v3.6.17",
+    soak_etcd_3_7: "env-tls+fast+login+v3.7.4",
 }

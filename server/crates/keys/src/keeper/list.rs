@@ -57,7 +57,8 @@ pub(super) async fn build(
     let first = Range { end: RangeEnd::Last, limit: FIRST as i64, keys_only: true, ..Range::default() };
     // Before the first answer: what is noted while that is made may be further than it.
     let noted = members.noted().await;
-    let mut reply = client.range(&first, ANSWER).await?;
+    let omits_leases = client.omits_leases(ANSWER).await;
+    let mut reply = list(client, &first, omits_leases).await?;
     let (revision, expected) = (reply.revision, reply.count);
     let mut watch = client.watch(&everything(revision + 1), ANSWER).await?;
     let mut index = Index::default();
@@ -72,7 +73,7 @@ pub(super) async fn build(
         end = window.end(&from);
         // This member has answered at the revision before, so that it need not ask the others about it again.
         let next = Range { from, end: end.clone(), limit: limit as i64, revision, serializable: true, ..first.clone() };
-        let ask = page(client, &next, &mut watch, &mut waiting, members);
+        let ask = page(list(client, &next, omits_leases), &mut watch, &mut waiting, members);
         let (inserted, replied) = tokio::join!(insert(index, reply), ask);
         (index, reply) = (inserted?, replied?);
         shared.listed(&index, expected)?;
@@ -89,15 +90,22 @@ pub(super) async fn build(
     Ok(watch)
 }
 
+async fn list(client: &MemberClient, range: &Range, omits_leases: bool) -> Result<RangeReply, EtcdError> {
+    let mut reply = client.range(range, ANSWER).await?;
+    if omits_leases {
+        client.add_leases(range, &mut reply, ANSWER).await?;
+    }
+    Ok(reply)
+}
+
 /// The next page; what the watch tells meanwhile waits.
 async fn page(
-    client: &MemberClient,
-    range: &Range,
+    request: impl Future<Output = Result<RangeReply, EtcdError>>,
     watch: &mut KeyWatch,
     waiting: &mut Waiting,
     members: &dyn Members,
 ) -> Result<RangeReply, Ended> {
-    let mut page = std::pin::pin!(client.range(range, ANSWER));
+    let mut page = std::pin::pin!(request);
     loop {
         tokio::select! {
             reply = &mut page => return reply.map_err(listing),

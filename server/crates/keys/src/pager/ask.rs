@@ -15,13 +15,15 @@ pub struct Asker<'a> {
     /// No answer is begun after this, when there is one already.
     late: Instant,
     until: Instant,
+    /// Known after the first keys-only range.
+    omits_leases: Option<bool>,
 }
 
 impl<'a> Asker<'a> {
     /// At `revision`, or for 0 at that of the first answer.
     pub fn new(client: &'a MemberClient, revision: i64, deadline: Duration) -> Self {
         let now = Instant::now();
-        Self { client, revision, renewed: None, late: now + deadline / 2, until: now + deadline }
+        Self { client, revision, renewed: None, late: now + deadline / 2, until: now + deadline, omits_leases: None }
     }
 
     /// The revision of the answers; 0 without one.
@@ -75,7 +77,13 @@ impl<'a> Asker<'a> {
                 self.renewed = lost;
             }
         }
-        let reply = answer?;
+        let mut reply = answer?;
+        if keys_only && self.omits_leases.is_none() {
+            self.omits_leases = Some(self.client.omits_leases(self.left()).await);
+        }
+        if keys_only && self.omits_leases == Some(true) {
+            self.client.add_leases(&asked, &mut reply, self.left()).await?;
+        }
         if asked.revision == 0 {
             self.revision = reply.revision;
         }

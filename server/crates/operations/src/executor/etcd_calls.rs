@@ -7,7 +7,7 @@ use crate::{
     error::OperationError,
     observe::Observed,
 };
-use quorate_etcd::MemberClient;
+use quorate_etcd::{EtcdError, MemberClient};
 use std::{collections::BTreeSet, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -34,8 +34,9 @@ impl StepExecutor {
 
     pub(super) async fn canary(&self, place: &Place, cluster: &ClusterTarget, key: &str) -> Result<(), OperationError> {
         let value = self.task.operation.as_str().as_bytes();
-        let words = |doing: &str, member: &str, error: &dyn std::fmt::Display| {
-            OperationError::Verify(format!("{member}: {doing} the test key failed: {error}"))
+        let words = |doing: &str, member: &str, error: &EtcdError| {
+            let failed = if error.passes() { OperationError::MemberDown } else { OperationError::Verify };
+            failed(format!("{member}: {doing} the test key failed: {error}"))
         };
         let first = self.reached(cluster, 0).await?;
         let name = &cluster.members[0].name;
@@ -59,7 +60,7 @@ impl StepExecutor {
     pub(super) async fn reached(&self, cluster: &ClusterTarget, index: usize) -> Result<MemberClient, OperationError> {
         let member = &cluster.members[index];
         let client = self.planner.client(cluster, member).await;
-        client.map_err(|why| OperationError::Verify(format!("{}: {why}", member.name)))
+        client.map_err(|why| OperationError::MemberDown(format!("{}: {why}", member.name)))
     }
 }
 

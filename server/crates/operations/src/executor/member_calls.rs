@@ -35,7 +35,9 @@ impl StepExecutor {
             let last = match self.planner.observe(cluster).await {
                 Err(why) => why,
                 Ok(seen) => {
-                    let Some(change) = call.change(&seen).map_err(OperationError::Verify)? else {
+                    let all_healthy = seen.roster.members.iter().all(|member| member.healthy);
+                    let refused = if all_healthy { OperationError::Verify } else { OperationError::MemberDown };
+                    let Some(change) = call.change(&seen).map_err(refused)? else {
                         let done = if sent { "done" } else { "already done" };
                         self.say(place, format!("{done}: {}", call.words()));
                         return Ok(());
@@ -43,7 +45,7 @@ impl StepExecutor {
                     let ruling = seen.roster.judge(&change);
                     let words = ruling.words();
                     if let Some(why) = ruling.refused.filter(|_| !call.accepted(&seen)) {
-                        return Err(OperationError::Verify(why));
+                        return Err(refused(why));
                     }
                     if !sent {
                         self.say(place, format!("$ etcdctl {}", call.words()));

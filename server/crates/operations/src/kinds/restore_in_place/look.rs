@@ -103,7 +103,7 @@ pub(in crate::kinds) async fn live(planner: &Planner, record: &ClusterRecord) ->
     let ask = async |member: &MemberTarget| {
         let ask = async {
             let client = planner.client(&target, member).await.ok()?;
-            client.status(ANSWER).await.ok()
+            client.status_without_quorum(ANSWER).await.ok()
         };
         timeout(ANSWER, ask).await.ok().flatten()
     };

@@ -1,0 +1,61 @@
+//! The status of a member that has no leader. With authentication, etcd 3.5.28 and later require a login for `Status`,
+//! and a login needs quorum. `/metrics` needs neither.
+
+use crate::{client::MemberClient, error::EtcdError, status::StatusReply};
+use quorate_domain::{MemberId, cluster::MemberStatus, wide::Wide};
+use std::{future::pending, time::Duration};
+use tokio::time::{Instant, sleep};
+
+impl MemberClient {
+    /// Like [`Self::status`], but a member that has no leader also responds if the login cannot succeed. Such a reply
+    /// has 0 as its cluster ID and Raft term, which the metrics do not contain.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn status_without_quorum(&self, deadline: Duration) -> Result<StatusReply, EtcdError> {
+        let from_metrics = async {
+            if self.endpoint().access.login.is_some() {
+                sleep(deadline / 4).await;
+                let asked = Instant::now();
+                let metrics = self.metrics(deadline).await;
+                if let Some(reply) = metrics.ok().and_then(|text| leaderless(&text, asked.elapsed())) {
+                    return reply;
+                }
+            }
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            reply = self.status(deadline) => reply,
+            reply = Box::pin(from_metrics) => Ok(reply),
+        }
+    }
+}
+
+/// The status in the text of `/metrics`, if the member has no leader.
+fn leaderless(metrics: &str, took: Duration) -> Option<StatusReply> {
+    let after = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
+    let number = |name: &str| Some(Wide(after(&format!("{name} "))?.parse::<f64>().ok()? as u64));
+    let label = |name: &str| after(&format!("{name}{{"))?.split('"').nth(1);
+    if number("etcd_server_has_leader")?.0 != 0 {
+        return None;
+    }
+    Some(StatusReply {
+        member_id: MemberId(u64::from_str_radix(label("etcd_server_id")?, 16).ok()?),
+        cluster_id: 0,
+        is_learner: number("etcd_server_is_learner")?.0 != 0,
+        status: MemberStatus {
+            version: label("etcd_server_version")?.to_owned(),
+            db_size: number("etcd_mvcc_db_total_size_in_bytes")?,
+            db_size_in_use: number("etcd_mvcc_db_total_size_in_use_in_bytes")?,
+            leader: None,
+            raft_term: Wide(0),
+            raft_index: number("etcd_server_proposals_committed_total")?,
+            raft_applied: number("etcd_server_proposals_applied_total")?,
+            revision: number("etcd_debugging_mvcc_current_revision")?,
+            errors: vec!["etcdserver: no leader".to_owned()],
+            answer_micros: u32::try_from(took.as_micros()).unwrap_or(u32::MAX),
+        },
+        quota: None,
+    })
+}

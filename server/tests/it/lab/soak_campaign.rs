@@ -1,0 +1,216 @@
+//! Random operations under random faults, with etcd as the judge. `SEED` selects the sequence and `ROUNDS` its length.
+
+mod judge;
+
+use super::{PATIENCE, Site, cluster::Cluster};
+use futures::future::join_all;
+use judge::{Outage, Writer, now};
+use quorate_testkit::{
+    app::{is_active, text},
+    etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
+    lab::{LabHost, logins},
+    until::until,
+};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const HOSTS: usize = 4;
+const LINES: [&str; 3] = [ETCD_3_5, ETCD_3_6, ETCD_3_7];
+const ENVIRONMENT: [(&str, &str); 2] =
+    [("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000"), ("QUORATE_REBOOT_WAIT_SECONDS", "60")];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    ConsoleKill,
+    PowerCut,
+    Freeze,
+    Partition,
+    FullDisk,
+}
+
+const FAULTS: [Fault; 5] = [Fault::ConsoleKill, Fault::PowerCut, Fault::Freeze, Fault::Partition, Fault::FullDisk];
+
+struct Campaign {
+    cluster: Cluster,
+    random: StdRng,
+    writer: Writer,
+    /// Indexes of the hosts that must be members when the current operation is done.
+    members: Vec<usize>,
+    /// Index in `LINES` of the release that they must run.
+    line: usize,
+}
+
+impl Campaign {
+    async fn start(seed: u64) -> Self {
+        let site = Site::as_login(HOSTS, logins::SUDO, &ENVIRONMENT).await;
+        join_all(site.lab.hosts().iter().map(|host| site.lab.use_memory_disk(host))).await;
+        let mut params = site.install_params("campaign");
+        params["version"] = json!(LINES[0]);
+        let cluster = Cluster::install(site, 3, params).await;
+        let writer = Writer::start(cluster.site.lab.hosts());
+        Self { cluster, random: StdRng::seed_from_u64(seed), writer, members: vec![0, 1, 2], line: 0 }
+    }
+
+    fn host(&self, index: usize) -> LabHost {
+        self.cluster.site.lab.hosts()[index].clone()
+    }
+
+    /// Picks an operation that is possible now, and records its expected result.
+    async fn choose_operation(&mut self, round: u64) -> (&'static str, Value) {
+        let spare = (0..HOSTS).find(|index| !self.members.contains(index));
+        let mut kinds =
+            vec!["rolling_restart", "edit_settings", "move_leader", "compact", "defragment", "reclaim_space"];
+        kinds.extend(if spare.is_some() { ["add_member", "replace_member"] } else { ["remove_member"; 2] });
+        kinds.extend((self.line + 1 < LINES.len()).then_some("upgrade_cluster"));
+        kinds.extend((self.line > 0).then_some("downgrade_cluster"));
+        let kind = *kinds.choose(&mut self.random).expect("kinds");
+        let mut params = json!({"cluster": self.cluster.id});
+        if matches!(kind, "remove_member" | "replace_member") {
+            let leaving = self.members.remove(self.random.random_range(0..self.members.len()));
+            params["member"] = json!(self.cluster.member_id(&self.host(leaving)).await);
+        }
+        let new = spare.map(|index| json!({"host": self.cluster.site.ids[index]}));
+        match kind {
+            "edit_settings" => params["settings"] = json!({"quota": ((2 << 30) + (round << 20)).to_string()}),
+            "compact" => params["keep_revisions"] = json!("1"),
+            "add_member" => params["members"] = json!([new]),
+            "replace_member" => params["replacement"] = json!(new),
+            "upgrade_cluster" | "downgrade_cluster" => {
+                self.line = if kind == "upgrade_cluster" { self.line + 1 } else { self.line - 1 };
+                params["version"] = json!(LINES[self.line]);
+            }
+            _ => {}
+        }
+        self.members.extend(spare.filter(|_| matches!(kind, "add_member" | "replace_member")));
+        (kind, params)
+    }
+
+    /// Waits for a random moment of the operation.
+    async fn let_run(&mut self, operation: &str) {
+        let (app, path) = (&self.cluster.site.app, format!("/operations/{operation}"));
+        let steps = app.get(&path).await["steps"].as_array().expect("steps").len();
+        // A fraction, so that the number of steps does not change the random sequence.
+        let step = self.random.random_range(0..1000) * steps / 1000;
+        until(PATIENCE, "the step begins", async || {
+            sleep(Duration::from_millis(50)).await;
+            let detail = app.get(&path).await;
+            detail["steps"][step] != "waiting" || !is_active(&detail)
+        })
+        .await;
+        sleep(Duration::from_millis(self.random.random_range(0..400))).await;
+    }
+
+    /// Injects a fault and ends it again. Returns the period in which it took the victim out of the cluster.
+    async fn inject(&mut self, fault: Fault, victim: &LabHost) -> Option<Outage> {
+        let length = Duration::from_millis(self.random.random_range(6000..10_000));
+        let Site { app, lab, .. } = &mut self.cluster.site;
+        match fault {
+            Fault::ConsoleKill => app.kill().await,
+            Fault::PowerCut => lab.kill(victim).await,
+            Fault::Freeze => lab.pause(victim).await,
+            Fault::Partition => {
+                lab.partition(victim, &lab.hosts().iter().filter(|host| *host != victim).collect::<Vec<_>>()).await;
+            }
+            Fault::FullDisk => lab.fill_disk(victim).await,
+        }
+        let began = now();
+        sleep(if fault == Fault::ConsoleKill { length / 5 } else { length }).await;
+        // The fault can hit while the console restarts another member. That member must come back without help.
+        self.writer.next_write("a write during the fault").await;
+        let outage = Outage::of_fault(victim, began);
+        match fault {
+            Fault::ConsoleKill => app.launch().await,
+            Fault::PowerCut => lab.start(victim).await,
+            Fault::Freeze => lab.resume(victim).await,
+            Fault::Partition => lab.heal(victim).await,
+            Fault::FullDisk => {
+                lab.heal(victim).await;
+                // etcd exits on a full disk, and systemd stops restarting it.
+                let start = "! systemctl -q is-failed etcd || { systemctl reset-failed etcd; systemctl start --no-block etcd; }";
+                lab.exec(victim, start).await;
+            }
+        }
+        matches!(fault, Fault::PowerCut | Fault::Freeze | Fault::Partition).then_some(outage)
+    }
+
+    /// Waits until the operation is done. Returns the reasons for which it needed a manual retry.
+    async fn finish(&self, operation: &str) -> Vec<String> {
+        let app = &self.cluster.site.app;
+        let mut reasons = Vec::new();
+        while reasons.len() < 3 {
+            let summary = app.rest(operation, 2 * PATIENCE).await["summary"].take();
+            let choice = match text(&summary["state"]).as_str() {
+                "stuck" => "retry",
+                "waiting" => "proceed",
+                _ => break,
+            };
+            reasons.extend((choice == "retry").then(|| text(&summary["reason"])));
+            app.post(&format!("/operations/{operation}/{choice}"), json!({})).await;
+        }
+        app.done(operation, PATIENCE).await;
+        reasons
+    }
+
+    /// Waits until all hosts are ready for the next operation.
+    async fn settle(&self) {
+        let site = &self.cluster.site;
+        self.cluster.healthy(self.members.len()).await;
+        for (index, id) in site.ids.iter().enumerate().filter(|(index, _)| !self.members.contains(index)) {
+            until(PATIENCE, "the former member's host is cleaned up", async || {
+                site.app.get(&format!("/hosts/{id}/tasks")).await == json!([])
+                    && site.app.get(&format!("/hosts/{id}")).await["operation"].is_null()
+            })
+            .await;
+            // The data that a removal keeps would use up the memory in a long campaign.
+            site.lab
+                .exec(&self.host(index), "find /var/lib/etcd* -name '*.wal' -delete -o -name '*.tmp' -delete; true")
+                .await;
+        }
+    }
+
+    /// Returns whether the operation needed a manual retry that the fault does not justify.
+    async fn round(&mut self, round: u64) -> bool {
+        let (started, since, before) = (Instant::now(), now(), self.members.clone());
+        let (kind, params) = self.choose_operation(round).await;
+        let fault = *FAULTS.choose(&mut self.random).expect("faults");
+        let mut involved = [before.clone(), self.members.clone()].concat();
+        involved.sort_unstable();
+        involved.dedup();
+        let victim = *involved.choose(&mut self.random).expect("hosts");
+        let victim = self.host(victim);
+        eprintln!("round {round}: {kind}, {fault:?} on {}, to etcd {}", victim.name, LINES[self.line]);
+
+        let operation = self.cluster.site.app.start_operation(kind, params).await;
+        self.let_run(&operation).await;
+        let outage = self.inject(fault, &victim).await;
+        let retries = self.finish(&operation).await;
+        self.settle().await;
+
+        let members: Vec<LabHost> = self.members.iter().map(|&index| self.host(index)).collect();
+        let staying: Vec<LabHost> =
+            before.iter().filter(|index| self.members.contains(index)).map(|&index| self.host(index)).collect();
+        judge::assert_one_member_down_at_a_time(&self.cluster.site.lab, &staying, since, outage).await;
+        let writes = self.writer.assert_members(&members, LINES[self.line]).await;
+        eprintln!("round {round}: passed in {:.1?}, {writes} writes so far, retries: {retries:?}", started.elapsed());
+        fault != Fault::FullDisk && !retries.is_empty()
+    }
+}
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |value| value.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn random_operations_survive_random_faults() {
+    let seed = setting("SEED", 1);
+    let mut campaign = Campaign::start(seed).await;
+    let mut retried = Vec::new();
+    for round in 1..=setting("ROUNDS", 10) {
+        if campaign.round(round).await {
+            retried.push(round);
+        }
+    }
+    assert!(retried.is_empty(), "SEED={seed}: rounds {retried:?} needed a manual retry after a fault that had ended");
+}
