@@ -208,7 +208,8 @@ fn member(seat: &Seat, scene: &Scene<'_>, previous: Option<&ClusterView>) -> Mem
 fn judge<'a>(answer: &'a Answer, known: &Known, cluster_id: Option<u64>) -> Result<&'a StatusReply, String> {
     let reply = answer.outcome.as_ref().map_err(Clone::clone)?;
     match cluster_id {
-        Some(id) if id != reply.cluster_id => {
+        // A member that cannot authenticate the console without quorum reports no cluster ID.
+        Some(id) if id != reply.cluster_id && reply.cluster_id != 0 => {
             Err(format!("cluster ID mismatch: the endpoint belongs to cluster {:x}", reply.cluster_id))
         }
         _ if reply.member_id != known.id => {

@@ -37,7 +37,7 @@ impl Link {
     /// in, and `voter` does.
     pub async fn status(&self, deadline: Duration, voter: Option<Arc<Self>>) -> Result<StatusReply, String> {
         self.ask(deadline, async |client| {
-            let answer = client.status(deadline).await;
+            let answer = client.status_without_quorum(deadline).await;
             if answer.is_ok() {
                 self.probe_if_due(&client);
             }

@@ -510,6 +510,6 @@ fn refounded(seats: &[Seat], cluster_id: Option<u64>) -> bool {
     let Some(known) = cluster_id else { return false };
     let voters: Vec<&Seat> = seats.iter().filter(|s| s.known.role == MemberRole::Voter).collect();
     let told = |seat: &&Seat| seat.answer.as_ref()?.outcome.as_ref().ok().map(|r| r.cluster_id);
-    let others: Vec<u64> = voters.iter().filter_map(told).filter(|&id| id != known).collect();
+    let others: Vec<u64> = voters.iter().filter_map(told).filter(|&id| id != known && id != 0).collect();
     others.iter().any(|id| others.iter().filter(|o| *o == id).count() * 2 > voters.len())
 }
