@@ -46,6 +46,7 @@ mod secured;
 mod soak;
 mod soak_campaign;
 mod soak_drift;
+mod space;
 mod ssh_keys;
 mod tls_operations;
 mod trust;
