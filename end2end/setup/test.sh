@@ -39,7 +39,7 @@ case $RUN in
     only_one "$RUN"
     start_run
     phase "test tools" tools node
-    if [[ ! -e $LAB_DIR/cache/mirror/v3.5.16/SHA256SUMS ]]; then # etcd for the tests that need it, without a lab
+    if [[ ! -e $LAB_DIR/cache/mirror/v3.7.4/SHA256SUMS ]]; then # etcd for the tests that need it, without a lab
       QUORATE_LAB_DIR=$TOP/target/lab
       phase "etcd releases" env LAB_DIR="$QUORATE_LAB_DIR" "$LAB_SH" mirror
     fi
@@ -59,6 +59,7 @@ case $RUN in
     [[ $RUN = soak ]] || phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "hosts" lab_up "$OWNER" "$HOSTS"
+    phase "etcd releases" lab "$OWNER" mirror
     phase "Rust tests" rust_tests "$suite"
     phase "fresh hosts" browser_hosts
     phase "browser tests" browser_tests "$suite" ;;
