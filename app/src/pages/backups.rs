@@ -2,7 +2,7 @@
 //! stand in the fleet and on each cluster's page (`standing`). A cluster's own page of backups is `pages::cluster::backups`.
 
 mod actions;
-mod cron;
+pub(crate) mod cron;
 mod drill_place;
 mod drills;
 mod list;

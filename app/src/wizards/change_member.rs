@@ -32,14 +32,17 @@ pub(crate) fn ChangeMember() -> AnyView {
 }
 
 /// `member` is an id, or `all` for those that have no favourite; for `finish_removal` it is the task's, for `return_from_restore` a token,
-/// and for `set_authentication` `on` or `off`.
+/// for `compact` the number of revisions to keep, and for `set_authentication` `on` or `off`.
 fn request(kind: OperationKind, cluster: &str, member: &str) -> PlanRequest {
     let params = match (kind, member) {
         (OperationKind::FinishRemoval, task) => json!({ "task": task }),
         (OperationKind::SetAuthentication, state) => json!({ "cluster": cluster, "enabled": state != "off" }),
         (_, "all") => json!({ "cluster": cluster }),
         (OperationKind::ReturnFromRestore, token) => json!({ "cluster": cluster, "restored": token }),
-        (OperationKind::RollingRestart, id) => json!({ "cluster": cluster, "members": [id] }),
+        (OperationKind::Compact, keep) => json!({ "cluster": cluster, "keep_revisions": keep }),
+        (OperationKind::RollingRestart | OperationKind::Defragment, id) => {
+            json!({ "cluster": cluster, "members": [id] })
+        }
         (_, id) => json!({ "cluster": cluster, "member": id }),
     };
     PlanRequest { kind: kind.name().into(), params }

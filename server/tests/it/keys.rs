@@ -7,10 +7,12 @@ mod edits;
 mod files;
 mod formats;
 mod input;
+mod maintenance;
 mod reading;
 mod rights;
 mod roles;
 mod snapshots;
+mod soak_kubernetes;
 
 use crate::support::{App, outcome, until};
 use quorate_domain::Role;

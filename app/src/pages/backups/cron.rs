@@ -22,7 +22,7 @@ pub(super) const DRILLS: [(&str, &str); 4] = [
 const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 /// `Every day at 02:30`; the line itself where there are no short words for it.
-pub(super) fn words(line: &str) -> String {
+pub(crate) fn words(line: &str) -> String {
     known(line).unwrap_or_else(|| line.trim().to_owned())
 }
 

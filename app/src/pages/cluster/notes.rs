@@ -30,16 +30,16 @@ use std::sync::Arc;
 /// Minutes that are offered.
 const MINUTES: [u32; 7] = [30, 60, 120, 240, 480, 1440, 4320];
 
-/// `Under maintenance by anna until 14:00 UTC (2 h left): disks`; none when it is over.
+/// `Maintenance window by anna until 14:00 UTC (2 h left): disks`; none when it is over.
 fn words(maintenance: &Maintenance, now: Timestamp) -> Option<String> {
     let Maintenance { from, until, reason, actor, .. } = maintenance;
     let left = format::age(until.since(now));
     Some(match maintenance.phase(now) {
         Phase::Active => {
-            format!("Under maintenance by {actor} until {} ({left} left): {reason}", minute(*until))
+            format!("Maintenance window by {actor} until {} ({left} left): {reason}", minute(*until))
         }
         Phase::Planned => {
-            format!("Maintenance by {actor} from {} to {}: {reason}", minute(*from), minute(*until))
+            format!("Maintenance window by {actor} from {} to {}: {reason}", minute(*from), minute(*until))
         }
         Phase::Over => return None,
     })
@@ -70,18 +70,18 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
     });
     let note = move || {
         let (text, active) = said.get()?;
-        let more = active.then_some("Alarms are silenced, and other users cannot start operations on this cluster.");
+        let more = active.then_some("Alerts are silenced, and other users cannot start operations on this cluster.");
         let button = may.then(|| {
             let press = Callback::new(move |()| open.set(true));
-            view! { <div class="form-actions"><Button label="End maintenance…" on_press=press/></div> }.boxed()
+            view! { <div class="form-actions"><Button label="End maintenance window…" on_press=press/></div> }.boxed()
         });
         let body = view! { <div><p class="note-title">{text}</p><p>{more}</p>{button}</div> }.boxed();
         Some(view! { <div class="note tone-info">{Icon::Info.view()}{body}</div> })
     };
     view! {
         <div role="status">{move || note()}</div>
-        <Sure open=open title="End the maintenance window?" yes="End maintenance" look=Look::Primary task=task on_yes=end>
-            <p>"Alarms resume immediately, and other users can start operations. Notify anyone who is working on \
+        <Sure open=open title="End the maintenance window?" yes="End window" look=Look::Primary task=task on_yes=end>
+            <p>"Alerts resume immediately, and other users can start operations. Notify anyone who is working on \
              this cluster."</p>
         </Sure>
     }
@@ -126,8 +126,8 @@ fn maintenance_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView
         [("0".to_owned(), "now".to_owned())].into_iter().chain(MINUTES.map(|m| option("in ", m))).collect();
     let lengths: Vec<(String, String)> = MINUTES.map(|m| option("", m)).into_iter().collect();
     let fields = view! {
-        <p>"During the window, alarms are silenced and other users cannot start operations on this cluster. \
-         Snapshots continue. Restore drills are postponed."</p>
+        <p>"During the window, alerts are silenced and other users cannot start operations on this cluster. \
+         Snapshots continue. Restore drills and scheduled defragmentation do not start."</p>
         <Select label="Start" name="maintenance_begins" value=after options=begins error=task.field("from")/>
         <Select label="Duration" name="maintenance_lasts" value=lasts options=lengths error=task.field("until")/>
         <Field label="Reason" name="maintenance_reason" value=reason error=task.field("reason") hint="Shown to other users"/>
@@ -150,10 +150,10 @@ mod tests {
             user: UserId::from_random([1; 10]),
         };
         let at = |millis| words(&maintenance, maintenance.from.plus_millis(millis));
-        assert_eq!(at(0).as_deref(), Some("Under maintenance by anna until 2023-11-15 00:13 UTC (2 h left): disks"));
+        assert_eq!(at(0).as_deref(), Some("Maintenance window by anna until 2023-11-15 00:13 UTC (2 h left): disks"));
         assert_eq!(
             at(-1000).as_deref(),
-            Some("Maintenance by anna from 2023-11-14 22:13 UTC to 2023-11-15 00:13 UTC: disks")
+            Some("Maintenance window by anna from 2023-11-14 22:13 UTC to 2023-11-15 00:13 UTC: disks")
         );
         assert_eq!(at(7_200_000), None);
     }

@@ -41,10 +41,10 @@ fn panels(view: ClusterSignal) -> AnyView {
 }
 
 /// Data of a cluster that is requested once the page is live.
-struct Fetched<T: 'static> {
-    cluster: StoredValue<ClusterId>,
-    value: RwSignal<Option<T>>,
-    task: Task,
+pub(super) struct Fetched<T: 'static> {
+    pub(super) cluster: StoredValue<ClusterId>,
+    pub(super) value: RwSignal<Option<T>>,
+    pub(super) task: Task,
     reload: Callback<()>,
 }
 
@@ -57,7 +57,10 @@ impl<T> Clone for Fetched<T> {
 impl<T> Copy for Fetched<T> {}
 
 impl<T: Send + Sync + 'static> Fetched<T> {
-    fn new<F: Future<Output = Result<T, AppError>> + 'static>(id: &ClusterId, request: fn(ClusterId) -> F) -> Self {
+    pub(super) fn new<F: Future<Output = Result<T, AppError>> + 'static>(
+        id: &ClusterId,
+        request: fn(ClusterId) -> F,
+    ) -> Self {
         let (cluster, value, task) = (StoredValue::new(id.clone()), RwSignal::new(None), Task::new());
         let reload = Callback::new(move |()| {
             task.run(move || {

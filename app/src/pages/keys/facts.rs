@@ -87,6 +87,9 @@ fn gzip_words(view: &ValueView, editing: bool) -> Option<&'static str> {
 
 fn kubernetes_words(view: &ValueView) -> Option<String> {
     let object = view.kubernetes.as_ref()?;
+    if object.encoding == "encrypted" {
+        return Some("Encrypted by kube-apiserver".into());
+    }
     let place =
         if object.namespace.is_empty() { object.name.clone() } else { format!("{}/{}", object.namespace, object.name) };
     let named = format!("Kubernetes {} {} {place}", object.api_version, object.kind);
@@ -138,5 +141,7 @@ mod tests {
         object = KubernetesObject { api_version: String::new(), namespace: String::new(), ..object };
         view.kubernetes = Some(object);
         assert_eq!(kubernetes_words(&view).as_deref(), Some("Kubernetes Secret db (protobuf)"));
+        view.kubernetes = view.kubernetes.map(|object| KubernetesObject { encoding: "encrypted".into(), ..object });
+        assert_eq!(kubernetes_words(&view).as_deref(), Some("Encrypted by kube-apiserver"));
     }
 }

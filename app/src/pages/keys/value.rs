@@ -61,6 +61,7 @@ fn bare(opened: Opened) -> AnyView {
     };
     let cut = memo(move || opened.view.with(|view| view.as_ref().and_then(cut_words)));
     let cut = move || cut.get().map(|words| cut_note(opened, words));
+    let hint = memo(move || opened.view.with(|view| view.as_ref().and_then(kubernetes_hint)));
     let file = routes::value_file(&opened.browser.cluster(), &opened.name(), opened.reveal.get_untracked());
     view! {
         <div class="value-head">
@@ -68,6 +69,7 @@ fn bare(opened: Opened) -> AnyView {
             <a class=Look::Bare.class() href=file download="">"Download"</a>
         </div>
         {move || cut()}
+        {move || hint.get().map(|hint| view! { <p class="muted">{hint}</p> }.boxed())}
         {move || opened.view.with(|view| view.as_ref().map(content))}
     }
     .boxed()
@@ -84,6 +86,14 @@ fn form_button(opened: Opened, form: Form, now: bool) -> AnyView {
         </button>
     }
     .boxed()
+}
+
+fn kubernetes_hint(view: &ValueView) -> Option<&'static str> {
+    match (view.kubernetes.as_ref()?.encoding.as_str(), view.form) {
+        ("encrypted", _) => Some("Only kube-apiserver has the key. Read the object with kubectl."),
+        ("protobuf", Form::Yaml) => Some("Read-only view, decoded from protobuf. Change the object with kubectl."),
+        _ => None,
+    }
 }
 
 /// Why not all of it is there; none when it is.

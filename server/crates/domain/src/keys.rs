@@ -8,6 +8,7 @@ mod format;
 mod key;
 mod line_ending;
 mod rules;
+mod usage;
 mod value;
 
 pub use bulk::*;
@@ -16,10 +17,14 @@ pub use format::*;
 pub use key::{BadEscape, KEY_MAX, Key, hidden};
 pub use line_ending::LineEnding;
 pub use rules::*;
+pub use usage::{KeyUsage, PrefixUsage};
 pub use value::*;
 
 use crate::{ids::LeaseId, time::Timestamp, wide::Wide};
 use serde::{Deserialize, Serialize};
+
+/// The default `--etcd-prefix` of kube-apiserver.
+pub const KUBERNETES_PREFIX: &str = "/registry/";
 
 /// The most entries that one page has.
 pub const PAGE_MAX: u32 = 1000;

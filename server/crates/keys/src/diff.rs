@@ -1,7 +1,10 @@
 //! How two values differ, line by line. Invariants: no input makes it panic or take long; what is compared is bounded, and
 //! said to be cut; whether bytes are the same is decided on all of them.
 
-use crate::forms::{PREVIEW, beginning, hex, hex_prefix, json, plain_text, unpack};
+use crate::{
+    forms::{PREVIEW, beginning, hex, hex_prefix, json, plain_text, unpack},
+    kubernetes,
+};
 use quorate_domain::{
     keys::ValueDiff,
     plan::{DiffChange, DiffLine},
@@ -20,7 +23,7 @@ const LINES: usize = 10_000;
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// How `to` differs from `from`. JSON on both sides is indented first; gzip on both sides is opened first; what is no
-/// text is compared as hex.
+/// text is compared as hex, except Kubernetes objects, which are compared as YAML.
 pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let same = from == to;
     let (old, new) = (unpack(from), unpack(to));
@@ -28,7 +31,12 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let packed = old.gzip && new.gzip;
     let (old_bytes, new_bytes) = if packed { (old.bytes.as_ref(), new.bytes.as_ref()) } else { (from, to) };
     let cut_inside = packed && (old.cut || new.cut);
-    let (mut same_json, old_text, new_text) = match (plain_text(old_bytes), plain_text(new_bytes)) {
+    let objects = as_yaml(from, to);
+    let texts = match &objects {
+        Some((old, new)) => (Some(old.as_str()), Some(new.as_str())),
+        None => (plain_text(old_bytes), plain_text(new_bytes)),
+    };
+    let (mut same_json, old_text, new_text) = match texts {
         (Some(old), Some(new)) if json::is_document(old) && json::is_document(new) => {
             (says_the_same(old, new), json::indented(old, SIDE), json::indented(new, SIDE))
         }
@@ -40,6 +48,12 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let cut = old_text.1 || new_text.1 || cut_inside || lines.len() > LINES;
     lines.truncate(LINES);
     ValueDiff { lines, same, same_json, cut }
+}
+
+/// Both sides as YAML if each is a Kubernetes object or empty, unless the YAML would hide that they differ.
+fn as_yaml(from: &[u8], to: &[u8]) -> Option<(String, String)> {
+    let side = |value: &[u8]| if value.is_empty() { Some(String::new()) } else { kubernetes::yaml(value) };
+    Some((side(from)?, side(to)?)).filter(|(old, new)| old != new || from == to)
 }
 
 fn lines_of(text: &str) -> (String, bool) {

@@ -33,8 +33,10 @@ pub const TREE_LINES: usize = 5000;
 pub fn show(masked: ValueView, value: &[u8], asked: Option<Form>, all: bool) -> ValueView {
     let unpacked = unpack(value);
     let inner = unpacked.bytes.as_ref();
-    let text = text_of(inner, unpacked.cut);
-    let (detected, forms) = detect(inner, text);
+    let decoded = kubernetes::yaml(value);
+    let text = decoded.as_deref().unwrap_or_else(|| text_of(inner, unpacked.cut));
+    let (detected, forms) =
+        if decoded.is_some() { (Form::Yaml, vec![Form::Yaml, Form::Hex, Form::Base64]) } else { detect(inner, text) };
     let form = asked.filter(|form| forms.contains(form)).unwrap_or(detected);
     let most = if all { MOST } else { PREVIEW };
     let mut tree = Vec::new();

@@ -2,6 +2,10 @@
 //! back. The envelope is `k8s.io/apimachinery/pkg/runtime/generated.proto` (`Unknown`), the names are field 1 of every
 //! stored object (`meta/v1`, `ObjectMeta`); values that kube-apiserver encrypted begin with `k8s:enc:`.
 
+mod yaml;
+
+pub(crate) use yaml::yaml;
+
 use prost::Message;
 use quorate_domain::keys::{Key, KubernetesObject};
 use serde::Deserialize;

@@ -10,7 +10,7 @@ use crate::{
 use quorate_domain::{
     KeyFileId,
     cluster::ClusterRecord,
-    keys::{ImportMode, ImportWhat, Key},
+    keys::{ImportMode, ImportWhat, KUBERNETES_PREFIX, Key},
     operation::{OperationKind, thousands},
     plan::{Check, Verdict},
     wide::Wide,
@@ -52,6 +52,8 @@ pub(crate) struct Below {
     pub leases: usize,
     /// The first names.
     pub sample: Vec<Key>,
+    /// Some of the keys belong to Kubernetes.
+    pub kubernetes: bool,
 }
 
 /// What a put would do.
@@ -71,6 +73,8 @@ pub(crate) struct Forecast {
     pub oversized: Option<String>,
     /// The first that would be made or replaced.
     pub sample: Vec<Key>,
+    /// Some of the keys to write belong to Kubernetes.
+    pub kubernetes: bool,
 }
 
 /// Where the records of a forecast come from.
@@ -136,6 +140,7 @@ impl Planner {
                     continue;
                 }
                 found.bytes += (pair.key.len() + pair.value.len()) as u64;
+                found.kubernetes |= pair.key.starts_with(KUBERNETES_PREFIX.as_bytes());
                 if pair.lease != 0 {
                     leases.insert(pair.lease);
                 }
@@ -197,6 +202,7 @@ impl Forecast {
         };
         *counted += 1;
         let moves = matches!(what, ImportWhat::Add | ImportWhat::Change);
+        self.kubernetes |= moves && record.key.0.starts_with(KUBERNETES_PREFIX.as_bytes());
         if moves && self.oversized.is_none() {
             self.oversized = oversized(record).map(|why| unfit_words(record, self.looked, &why));
         }
@@ -366,6 +372,15 @@ pub(crate) fn step(key: &str, title: &str, cluster: &ClusterTarget, call: KeysCa
     Step::of(key, title, vec![Lane::at(cluster.place(), part)])
 }
 
+/// The warning of a plan that changes Kubernetes objects.
+pub(crate) fn kubernetes_warning() -> String {
+    format!(
+        "This changes Kubernetes objects under {KUBERNETES_PREFIX} directly in etcd, without the validation, admission \
+         control and finalizers of kube-apiserver. It can break the Kubernetes cluster. Use kubectl if you can; \
+         otherwise take a snapshot first."
+    )
+}
+
 /// That it could not be looked.
 pub(crate) fn not_seen(why: &str) -> Check {
     Check::new(
@@ -411,6 +426,7 @@ mod tests {
             bytes: 20 << 20,
             leases: 1,
             sample: vec![Key::raw("/a"), Key(vec![0xff])],
+            kubernetes: false,
         };
         let answers: Vec<String> = found.checks().into_iter().map(|check| check.answer).collect();
         let keys = "2 at revision 7; 20 MiB of keys and values, 1 lease attached";

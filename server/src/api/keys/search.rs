@@ -12,7 +12,7 @@ use axum::{Json, extract::State};
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Scope,
-    keys::{Key, KeySearch, SearchPage},
+    keys::{Key, KeySearch, KeyUsage, SearchPage},
 };
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -61,4 +61,18 @@ pub async fn scan_key_sizes(
 ) -> Result<Json<SearchPage>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.keys.scan_key_sizes(&permit, &scan.prefix, scan.after.as_ref()).await?))
+}
+
+/// List the largest and most written prefixes
+///
+/// Reads the keys and values from etcd for up to 30 seconds, and returns only totals.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/usage", tag = "keys", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = KeyUsage)))]
+pub async fn get_key_usage(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<KeyUsage>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.key_usage(&permit).await?))
 }

@@ -10,7 +10,7 @@ use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 impl Keys {
     /// A good snapshot of the cluster.
-    async fn snapshot(&self) -> Value {
+    pub(super) async fn snapshot(&self) -> Value {
         let path = format!("/clusters/{}/snapshots", self.cluster);
         let begun = self.json(Method::POST, &path, json!({})).await;
         let path = format!("/snapshots/{}", begun["id"].as_str().expect("an id"));

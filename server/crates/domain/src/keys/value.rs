@@ -16,7 +16,7 @@ pub enum Form {
     Json,
     /// JSON as a tree.
     Tree,
-    /// YAML as stored.
+    /// YAML as stored, or a Kubernetes object that was decoded from protobuf.
     Yaml,
     /// Offset, bytes and ASCII.
     Hex,
@@ -240,7 +240,7 @@ pub struct DiffQuery {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ValueDiff {
-    /// Line diff. JSON is indented first, and binary values are shown as hex.
+    /// Line diff. JSON is indented first, Kubernetes objects are shown as YAML, and other binary values as hex.
     pub lines: Vec<DiffLine>,
     /// The bytes are identical.
     pub same: bool,

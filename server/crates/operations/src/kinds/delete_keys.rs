@@ -67,6 +67,7 @@ fn compose(
         "Deletes {}. Keys written after revision {revision} are not deleted.",
         bulk::what(keys, &prefix)
     ));
+    plan.warnings.extend(found.is_ok_and(|found| found.kubernetes).then(bulk::kubernetes_warning));
     plan.notes
         .push("The backup is kept with the cluster's key files for 7 days. Import it to restore the keys.".into());
     plan.expected_seconds = bulk::seconds(keys);

@@ -88,6 +88,7 @@ pub(super) fn forecast(plan: &mut Plan, told: Result<Forecast, String>) {
     match told {
         Ok(told) => {
             plan.checks.extend(told.checks());
+            plan.warnings.extend(told.kubernetes.then(bulk::kubernetes_warning));
             plan.expected_seconds = bulk::seconds(told.records * 2);
         }
         Err(why) => plan.checks.push(bulk::not_seen(&why)),

@@ -1,0 +1,86 @@
+//! The consistency check, and the way to repair a member whose data differs.
+
+use super::start_button;
+use crate::{
+    components::{
+        badge::{Tone, badge},
+        button::{Button, Look},
+        problem::ProblemBox,
+        table::{Cell, Column, DataTable, Row},
+        task::Task,
+    },
+    data::{Boxed, memo},
+    live::ClusterSignal,
+    rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    cluster::CORRUPT,
+    operation::OperationKind,
+    space::{ConsistencyReport, ConsistencyVerdict, MemberHash},
+};
+
+const COLUMNS: [Column; 3] = [Column::text("Member"), Column::text("Hash"), Column::number("Compact revision")];
+
+pub(super) fn panel(view: ClusterSignal) -> AnyView {
+    let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
+    let (report, task) = (RwSignal::new(None::<ConsistencyReport>), Task::new());
+    let check = Callback::new(move |()| {
+        task.run(move || async move {
+            let _ = report.try_set(None);
+            let _ = report.try_set(Some(rpc::maintenance::consistency_check(id.get_value()).await?));
+            Ok(())
+        });
+    });
+    let repairable = memo(move || {
+        view.with(|v| v.members.iter().any(|member| member.has_alarm(CORRUPT)))
+            || report.with(|report| report.as_ref().is_some_and(|r| r.verdict == ConsistencyVerdict::Diverged))
+    });
+    let repair = move || {
+        let button =
+            start_button(&id.get_value(), OperationKind::RepairCorruption, Look::Primary, "Repair corruption…");
+        view! { <div class="form-actions">{button}</div> }.boxed()
+    };
+    view! {
+        <section class="panel" aria-label="Consistency">
+            <div class="panel-head">
+                <h2>"Consistency"</h2>
+                <div class="page-actions"><Button label="Check consistency" busy=task.busy on_press=check/></div>
+            </div>
+            <ProblemBox problem=task.problem/>
+            <div role="status">{move || report.with(|report| result(report.as_ref()))}</div>
+            {move || repairable.get().then(&repair)}
+        </section>
+    }
+    .boxed()
+}
+
+fn result(report: Option<&ConsistencyReport>) -> AnyView {
+    let Some(report) = report else {
+        return view! { <p class="muted">"The check compares the hash of each member's data at one revision. Each member \
+         reads its whole database."</p> }
+        .boxed();
+    };
+    let (tone, verdict) = match report.verdict {
+        ConsistencyVerdict::Consistent => (Tone::Ok, "Consistent"),
+        ConsistencyVerdict::Incomplete => (Tone::Risk, "Incomplete"),
+        ConsistencyVerdict::Diverged | ConsistencyVerdict::NoMajority => (Tone::Bad, "Inconsistent"),
+    };
+    let rows: Vec<Row> = report.members.iter().map(row).collect();
+    view! {
+        <p>{badge(tone, verdict.into())}" "{format!("{}.", report.summary())}</p>
+        <DataTable caption="Member hashes" columns=&COLUMNS rows=Signal::stored(rows)/>
+    }
+    .boxed()
+}
+
+fn row(member: &MemberHash) -> Row {
+    let text = member.hash.map_or_else(|| member.error.clone(), |hash| hash.to_string());
+    let hash = match (member.differs, member.hash) {
+        (true, _) => Cell::Badge { tone: Tone::Bad, text: format!("Differs: {text}") },
+        (false, Some(_)) => Cell::Mono(text),
+        (false, None) => Cell::Muted(text),
+    };
+    let compacted = member.hash.map_or(Cell::Empty, |_| Cell::count(member.compact_revision.0));
+    Row { key: member.id.to_string(), cells: vec![Cell::Text(member.name.clone()), hash, compacted] }
+}

@@ -1,0 +1,102 @@
+//! The largest and the most written prefixes.
+
+use crate::{
+    components::{
+        button::Button,
+        problem::ProblemBox,
+        table::{Cell, Column, DataTable, Row},
+        task::Task,
+    },
+    data::{Boxed, memo},
+    format,
+    live::ClusterSignal,
+    routes, rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    ClusterId,
+    cluster::{CORRUPT, ClusterView},
+    keys::{KeyUsage, PrefixUsage},
+};
+
+const COLUMNS: [Column; 4] =
+    [Column::text("Prefix"), Column::number("Keys"), Column::number("Size"), Column::number("Writes")];
+/// A scan reads every value, so a larger database is scanned only on request.
+const AUTOMATIC_BYTES: u64 = 64 << 20;
+
+pub(super) fn panel(view: &ClusterSignal) -> AnyView {
+    let (id, automatic) = view.with_untracked(|v| (StoredValue::new(v.id.clone()), scans_automatically(v)));
+    let (usage, task) = (RwSignal::new(None::<KeyUsage>), Task::new());
+    let scan = Callback::new(move |()| {
+        task.run(move || async move {
+            let _ = usage.try_set(Some(rpc::maintenance::key_usage(id.get_value()).await?));
+            Ok(())
+        });
+    });
+    Effect::new(move |_| {
+        if automatic {
+            scan.try_run(());
+        }
+    });
+    let table = move |caption: &'static str, top: fn(&KeyUsage) -> &[PrefixUsage]| {
+        let rows = memo(move || {
+            let id = id.get_value();
+            usage.with(|usage| usage.iter().flat_map(top).map(|prefix| row(&id, prefix)).collect::<Vec<_>>())
+        });
+        view! { <div><h3 class="panel-part">{caption}</h3><DataTable caption=caption columns=&COLUMNS rows=rows/></div> }
+            .boxed()
+    };
+    let any = memo(move || usage.with(|usage| usage.as_ref().is_some_and(|usage| usage.keys.0 > 0)));
+    let tables = move || {
+        view! {
+            <div class="columns">
+                {table("Largest prefixes", |usage| usage.largest.as_slice())}
+                {table("Most written prefixes", |usage| usage.most_written.as_slice())}
+            </div>
+        }
+        .boxed()
+    };
+    view! {
+        <section class="panel" aria-label="Prefixes">
+            <div class="panel-head">
+                <h2>"Prefixes"</h2>
+                <div class="page-actions"><Button label="Scan keys" busy=task.busy on_press=scan/></div>
+            </div>
+            <ProblemBox problem=task.problem/>
+            <p class="muted" role="status">{move || usage.with(|usage| summary(usage.as_ref()))}</p>
+            {move || any.get().then(&tables)}
+        </section>
+    }
+    .boxed()
+}
+
+fn scans_automatically(view: &ClusterView) -> bool {
+    let status = view.leader_member().and_then(|leader| leader.status.as_ref());
+    status.is_some_and(|status| status.db_size_in_use.0 <= AUTOMATIC_BYTES)
+        && !view.members.iter().any(|member| member.has_alarm(CORRUPT))
+}
+
+fn summary(usage: Option<&KeyUsage>) -> String {
+    let Some(usage) = usage else {
+        return "A scan reads all keys and values from one member, for up to 30 seconds.".into();
+    };
+    let read = format!("{}, {}", format::counted(usage.keys.0, "key"), format::bytes(usage.bytes.0));
+    let extent = if usage.complete { "Scanned" } else { "Incomplete: the scan timed out after" };
+    format!("{extent} {read}. Sizes exclude history. Writes are counted since each key was created.")
+}
+
+fn row(id: &ClusterId, usage: &PrefixUsage) -> Row {
+    let key = usage.prefix.to_string();
+    // The key browser shows a folder only if its parents are open too.
+    let folders = key.match_indices('/').filter(|(at, _)| *at > 0);
+    let open: Vec<String> = folders.map(|(at, _)| format!("open={}", routes::escape(&key[..=at]))).collect();
+    let text = if key.is_empty() { "(no folder)".to_owned() } else { key.clone() };
+    let cells = vec![
+        Cell::Link { href: format!("{}?{}", routes::cluster_keys(id), open.join("&")), text },
+        Cell::count(usage.keys.0),
+        Cell::Number { value: usage.bytes.0, text: format::bytes(usage.bytes.0) },
+        Cell::count(usage.writes.0),
+    ];
+    // A leading character keeps the key nonempty.
+    Row { key: format!(":{key}"), cells }
+}

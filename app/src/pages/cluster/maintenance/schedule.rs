@@ -1,0 +1,127 @@
+//! The defragmentation schedule and its form.
+
+use super::{super::security::Fetched, number};
+use crate::{
+    components::{
+        button::Button,
+        dialog::Dialog,
+        facts::fact_list,
+        field::Field,
+        form::{form, yes_or_cancel},
+        problem::ProblemBox,
+        sure::Sure,
+        table::Cell,
+        task::Task,
+        toast::Toasts,
+    },
+    data::{Boxed, memo},
+    format,
+    live::ClusterSignal,
+    pages::backups::cron,
+    routes, rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    defrag_schedule::{DefragSchedule, DefragSettings},
+    wide::Wide,
+};
+
+type Stored = Fetched<Option<DefragSchedule>>;
+
+pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
+    let stored: Stored = Fetched::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::defrag_schedule);
+    let exists = memo(move || stored.value.with(|value| value.as_ref().map(Option::is_some)));
+    let (editing, deleting, task) = (RwSignal::new(false), RwSignal::new(false), Task::new());
+    let opens = move |label: &'static str, dialog: RwSignal<bool>| {
+        view! { <Button label=label on_press=Callback::new(move |()| dialog.set(true))/> }.boxed()
+    };
+    let buttons = move || {
+        Some(if exists.get().filter(|_| operator)? {
+            view! { {opens("Edit…", editing)}{opens("Delete…", deleting)} }.into_any()
+        } else {
+            opens("Add schedule…", editing)
+        })
+    };
+    let delete = Callback::new(move |()| {
+        task.run(move || async move {
+            rpc::maintenance::delete_defrag_schedule(stored.cluster.get_value()).await?;
+            let _ = (stored.value.try_set(Some(None)), deleting.try_set(false));
+            Ok(())
+        });
+    });
+    let view = view.clone();
+    let small = memo(move || view.with(|v| v.tolerance.voters < 3));
+    let warning = move || {
+        (small.get() && exists.get() == Some(true)).then(|| {
+            view! { <p class="muted">"Runs are skipped: with fewer than three voters, defragmentation is an outage."</p> }
+                .boxed()
+        })
+    };
+    view! {
+        <section class="panel" aria-label="Scheduled defragmentation">
+            <div class="panel-head">
+                <h2>"Scheduled defragmentation"</h2>
+                <div class="page-actions">{move || buttons()}</div>
+            </div>
+            <ProblemBox problem=stored.task.problem/>
+            {move || stored.value.get().map(facts)}
+            {move || warning()}
+            <Dialog open=editing title="Defragmentation schedule">{settings_form(stored, editing)}</Dialog>
+            <Sure open=deleting title="Delete the defragmentation schedule?" yes="Delete" task=task on_yes=delete>
+                <p>"A defragmentation that is already running continues."</p>
+            </Sure>
+        </section>
+    }
+    .boxed()
+}
+
+fn facts(schedule: Option<DefragSchedule>) -> AnyView {
+    let Some(DefragSchedule { settings, next_at, last_run }) = schedule else {
+        return view! { <p class="muted">"No schedule. A schedule defragments only the members that exceed a threshold."</p> }
+            .boxed();
+    };
+    let threshold = format!("{}% and {} not in use", settings.min_percent, format::bytes(settings.min_bytes.0));
+    let mut facts = vec![
+        ("Schedule", Cell::Text(format!("{} ({})", cron::words(&settings.cron), settings.time_zone))),
+        ("Threshold", Cell::Text(threshold)),
+        ("Next run", next_at.map_or(Cell::Empty, Cell::Until)),
+    ];
+    if let Some(run) = last_run {
+        let result = match run.operation {
+            Some(id) => Cell::Link { href: routes::operation(&id), text: "View operation".into() },
+            None => Cell::Text(format!("Skipped. {}", run.skipped)),
+        };
+        facts.extend([("Last run", Cell::Ago(run.at)), ("Result", result)]);
+    }
+    fact_list(facts)
+}
+
+fn settings_form(stored: Stored, open: RwSignal<bool>) -> AnyView {
+    let current = stored.value.get_untracked().flatten().map(|schedule| schedule.settings).unwrap_or_default();
+    let texts =
+        [current.cron, current.time_zone, current.min_percent.to_string(), (current.min_bytes.0 >> 20).to_string()];
+    let [cron, zone, percent, mebibytes] = texts.map(RwSignal::new);
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let settings = DefragSettings {
+                cron: cron.get_untracked(),
+                time_zone: zone.get_untracked(),
+                min_percent: number(percent, "min_percent")?,
+                min_bytes: Wide(u64::from(number(mebibytes, "min_bytes")?) << 20),
+            };
+            let saved = rpc::maintenance::set_defrag_schedule(stored.cluster.get_value(), settings).await?;
+            let _ = (stored.value.try_set(Some(Some(saved))), open.try_set(false));
+            toasts.say("Schedule saved");
+            Ok(())
+        });
+    });
+    let fields = view! {
+        <p>"A member serves no requests while it is defragmented, so choose a quiet time. It must reach both thresholds."</p>
+        <Field label="Cron expression" name="defrag_cron" mono=true value=cron error=task.field("cron") hint="0 3 * * * is every day at 03:00."/>
+        <Field label="Time zone" name="defrag_zone" value=zone error=task.field("time_zone") hint="Such as Europe/Berlin or UTC"/>
+        <Field label="Minimum fragmentation (%)" name="defrag_percent" value=percent error=task.field("min_percent")/>
+        <Field label="Minimum space not in use (MiB)" name="defrag_bytes" value=mebibytes error=task.field("min_bytes")/>
+    };
+    form(task, submit, fields.into_any(), yes_or_cancel("Save", task, open))
+}

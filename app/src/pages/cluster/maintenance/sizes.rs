@@ -1,0 +1,128 @@
+//! Each member's database size against the quota, and the operations that free space.
+
+use super::{number, start_button};
+use crate::{
+    components::{
+        badge::Tone,
+        button::{Button, Look},
+        dialog::Dialog,
+        field::Field,
+        form::{form, yes_or_cancel},
+        icon::Icon,
+        table::{Cell, Column, DataTable, Row, RowAction},
+        task::Task,
+    },
+    data::{Boxed, memo},
+    format, kinds,
+    live::ClusterSignal,
+    navigate::Navigator,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    ClusterId,
+    cluster::{CORRUPT, ClusterView, MemberRole, MemberView, NOSPACE},
+    operation::OperationKind,
+    space::{DEFAULT_KEEP_REVISIONS, fragmentation},
+};
+
+const COLUMNS: [Column; 7] = [
+    Column::text("Member"),
+    Column::text("Status"),
+    Column::text("Size / quota"),
+    Column::number("In use"),
+    Column::number("Not in use"),
+    Column::number("Fragmentation"),
+    Column::actions(),
+];
+
+pub(super) fn panel(view: ClusterSignal, operator: bool) -> AnyView {
+    let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
+    let full = {
+        let view = view.clone();
+        memo(move || view.with(|v| v.members.iter().any(|member| member.has_alarm(NOSPACE))))
+    };
+    let rows = memo(move || view.with(|v| v.members.iter().map(|m| row(v, m, operator)).collect::<Vec<_>>()));
+    let navigator = Navigator::get();
+    let defragment = Callback::new(move |(member, _): (String, &'static str)| {
+        navigator.go(kinds::path(&id.get_value(), OperationKind::Defragment, member.parse().ok()));
+    });
+    let compacting = RwSignal::new(false);
+    let compact = operator
+        .then(|| view! { <Button label="Compact…" on_press=Callback::new(move |()| compacting.set(true))/> }.boxed());
+    view! {
+        <section class="panel" aria-label="Database size">
+            <div class="panel-head">
+                <h2>"Database size"</h2>
+                <div class="page-actions">
+                    {compact}
+                    {start_button(&id.get_value(), OperationKind::Defragment, Look::Plain, "Defragment all…")}
+                </div>
+            </div>
+            <div role="status">{move || full.get().then(|| no_space(&id.get_value()))}</div>
+            <DataTable caption="Database size" columns=&COLUMNS rows=rows on_action=defragment/>
+            <p class="muted">"The quota limits the file size. Compaction frees old revisions inside the file, and \
+             defragmentation then shrinks the file."</p>
+        </section>
+        <Dialog open=compacting title="Compact the history">{compact_form(id, compacting)}</Dialog>
+    }
+    .boxed()
+}
+
+fn no_space(id: &ClusterId) -> AnyView {
+    view! {
+        <div class="note tone-bad">
+            {Icon::Bad.view()}
+            <div>
+                <p class="note-title">"NOSPACE alarm: the cluster accepts only reads and deletes"</p>
+                <p>"Reclaiming space compacts the history, defragments each member and disarms the alarm."</p>
+                {start_button(id, OperationKind::ReclaimSpace, Look::Primary, "Reclaim space…")}
+            </div>
+        </div>
+    }
+    .boxed()
+}
+
+fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
+    let name = member.name.clone();
+    let name = if view.leader == Some(member.id) { Cell::Leader(name) } else { Cell::Text(name) };
+    let (tone, text) = match [CORRUPT, NOSPACE].into_iter().find(|alarm| member.has_alarm(alarm)) {
+        _ if member.silent() => (Tone::Bad, "Unreachable"),
+        Some(alarm) => (Tone::Bad, alarm),
+        None if member.healthy() => (Tone::Ok, "No alarms"),
+        None => (Tone::Quiet, "Unknown"),
+    };
+    let mut cells = vec![name, Cell::Badge { tone, text: text.into() }];
+    // The last status of an unreachable member would look current.
+    if let Some(status) = member.status.as_ref().filter(|_| !member.silent()) {
+        let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);
+        let bytes = |value| Cell::Number { value, text: format::bytes(value) };
+        let percent = fragmentation(size, in_use);
+        let against_quota = match view.quota {
+            Some(quota) => {
+                let text = format!("{} / {}", format::bytes(size), format::bytes(quota.0));
+                Cell::Meter { value: size, max: quota.0, text }
+            }
+            None => Cell::Number { value: size, text: format!("{} / unknown", format::bytes(size)) },
+        };
+        let share = Cell::Number { value: percent.into(), text: format!("{percent}%") };
+        cells.extend([against_quota, bytes(in_use), bytes(size.saturating_sub(in_use)), share]);
+    }
+    cells.resize(COLUMNS.len() - 1, Cell::Empty);
+    let possible = operator && member.healthy() && member.role != MemberRole::Learner;
+    let action = possible.then_some(RowAction { id: "defragment", label: "Defragment…" });
+    cells.push(Cell::Actions(action.into_iter().collect()));
+    Row { key: member.id.to_string(), cells }
+}
+
+fn compact_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
+    let (keep, task, navigator) = (RwSignal::new(DEFAULT_KEEP_REVISIONS.to_string()), Task::new(), Navigator::get());
+    let submit = Callback::new(move |()| match number(keep, "keep") {
+        Ok(keep) => navigator.go(format!("/clusters/{}/change/compact/{keep}", id.get_value())),
+        Err(error) => task.problem.set(Some(error.0)),
+    });
+    let fields = view! {
+        <p>"Compaction permanently deletes old revisions of all keys. Current values are kept."</p>
+        <Field label="Revisions to keep" name="keep" value=keep error=task.field("keep") hint="Watchers that lag by more revisions are canceled."/>
+    };
+    form(task, submit, fields.into_any(), yes_or_cancel("Review the plan", task, open))
+}

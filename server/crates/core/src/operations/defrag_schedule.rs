@@ -1,0 +1,208 @@
+//! Scheduled defragmentation: starts a normal `defragment` operation for the members that are fragmented enough.
+
+use crate::{
+    audit::{AuditDraft, CONSOLE},
+    backups::snapshots::calendar,
+    error::{CoreError, chain},
+    jobs::Jobs,
+    operations::Operations,
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    ClusterId, MemberId, OperationId, Problem, ProblemKind, Timestamp,
+    cluster::ClusterView,
+    defrag_schedule::{DefragRun, DefragSchedule, DefragSettings},
+    operation::OperationParams,
+    plan::Verdict,
+    problem::FieldError,
+    space::DefragmentParams,
+};
+use std::time::Duration;
+
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// How long a run can wait. The user chose a quiet time, so a later run is skipped instead of caught up.
+const GRACE_MILLIS: u64 = 3_600_000;
+
+#[derive(Debug, PartialEq)]
+enum Decision {
+    Wait,
+    Skip(&'static str),
+    Start(Vec<MemberId>),
+}
+
+fn decide(settings: &DefragSettings, view: &ClusterView, due: Timestamp, now: Timestamp) -> Decision {
+    let obstacle = if view.silenced(now) {
+        Some("A maintenance window was active")
+    } else if view.operation.is_some() {
+        Some("Another operation was in progress")
+    } else if view.leader.is_none() || view.tolerance.healthy < view.tolerance.voters {
+        Some("A voting member was not healthy")
+    } else {
+        None
+    };
+    if now.since(due) >= GRACE_MILLIS {
+        return Decision::Skip(obstacle.unwrap_or("The console was not running at the scheduled time"));
+    }
+    match settings.fragmented(view) {
+        _ if obstacle.is_some() => Decision::Wait,
+        members if members.is_empty() => Decision::Skip("No member reached the thresholds"),
+        members => Decision::Start(members),
+    }
+}
+
+impl Operations {
+    pub(crate) fn start_defrag_schedule_job(&self, jobs: &Jobs) {
+        // The first check comes after the first poll of each cluster.
+        let run = |service: Self| async move { service.run_due_defrags().await };
+        jobs.every_after("defrag_schedule", CHECK_EVERY, CHECK_EVERY, self, run);
+    }
+
+    /// The defragmentation schedule of the permit's cluster, if it has one.
+    ///
+    /// # Errors
+    /// `NotFound` for the cluster.
+    pub async fn defrag_schedule(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+    ) -> Result<Option<DefragSchedule>, CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        Ok(self.store.defrag_schedule(&record.id).await?)
+    }
+
+    /// Creates or replaces the schedule of the permit's cluster.
+    ///
+    /// # Errors
+    /// `NotFound`; `Invalid` at a field.
+    pub async fn set_defrag_schedule(
+        &self,
+        permit: &Permit<act::RunGuarded>,
+        settings: DefragSettings,
+    ) -> Result<DefragSchedule, CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let DefragSettings { cron, time_zone, min_percent, min_bytes } = &settings;
+        let mut errors = calendar::line_problems(cron, time_zone);
+        if !(1..=99).contains(min_percent) {
+            errors.push(FieldError { field: "min_percent".into(), message: "Enter a percentage from 1 to 99".into() });
+        }
+        if !errors.is_empty() {
+            return Err(Problem::invalid(errors).into());
+        }
+        let now = self.clock.now();
+        let next_at = calendar::next(cron, time_zone, now);
+        let mut tx = self.store.begin().await?;
+        tx.set_defrag_schedule(&record.id, &settings, next_at).await?;
+        let detail = format!("{cron} in {time_zone}, from {min_percent}% and {min_bytes} bytes not in use");
+        AuditDraft::by(permit.actor(), "defrag_schedule.set", &record.name).detail(&detail).write(&mut tx, now).await?;
+        tx.commit().await?;
+        let last_run = self.store.defrag_schedule(&record.id).await?.and_then(|stored| stored.last_run);
+        Ok(DefragSchedule { settings, next_at, last_run })
+    }
+
+    /// Deletes the schedule of the permit's cluster.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn delete_defrag_schedule(&self, permit: &Permit<act::RunGuarded>) -> Result<(), CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let mut tx = self.store.begin().await?;
+        if !tx.delete_defrag_schedule(&record.id).await? {
+            let title = format!("{} has no defragmentation schedule", record.name);
+            return Err(Problem::new(ProblemKind::NotFound, title).into());
+        }
+        let draft = AuditDraft::by(permit.actor(), "defrag_schedule.delete", &record.name);
+        draft.write(&mut tx, self.clock.now()).await?;
+        Ok(tx.commit().await?)
+    }
+
+    async fn run_due_defrags(&self) -> Result<(), CoreError> {
+        for (cluster, schedule) in self.store.due_defrag_schedules(self.clock.now()).await? {
+            let (Some(due), Ok(view)) = (schedule.next_at, self.clusters.view_of(&cluster)) else { continue };
+            let (settings, now) = (schedule.settings, self.clock.now());
+            let (operation, skipped) = match decide(&settings, &view, due, now) {
+                Decision::Wait => continue,
+                Decision::Skip(why) => (None, why.to_owned()),
+                Decision::Start(members) => match self.start_defrag(&cluster, members).await {
+                    Ok(operation) => (Some(operation), String::new()),
+                    Err(error) => {
+                        tracing::warn!(cluster = view.name, error = chain(&error), "scheduled defragmentation skipped");
+                        (None, Problem::from(error).title)
+                    }
+                },
+            };
+            let next_at = calendar::next(&settings.cron, &settings.time_zone, now);
+            let mut tx = self.store.begin().await?;
+            tx.record_defrag_run(&cluster, due, &DefragRun { at: now, operation, skipped }, next_at).await?;
+            tx.commit().await?;
+        }
+        Ok(())
+    }
+
+    async fn start_defrag(&self, cluster: &ClusterId, members: Vec<MemberId>) -> Result<OperationId, CoreError> {
+        let params = DefragmentParams { cluster: cluster.clone(), members };
+        let plan = self.engine()?.plan(OperationParams::Defragment(params)).await?;
+        if let Some(check) = plan.checks.iter().find(|check| check.verdict == Verdict::Fail) {
+            return Err(CoreError::conflict(format!("{}. {}", check.answer, check.advice)));
+        }
+        if plan.confirm.is_some() {
+            return Err(CoreError::conflict("Defragmentation would cause an outage, which a user must confirm"));
+        }
+        self.accept(&plan, CONSOLE, AuditDraft::by_console("operation.start", &plan.title)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{
+        cluster::{MemberRole, MemberStatus, MemberView, Reachability},
+        fixtures,
+        quorum::Tolerance,
+        wide::Wide,
+    };
+
+    const DUE: Timestamp = Timestamp(1_000_000);
+
+    /// Three members with these sizes and sizes in use, in MiB.
+    fn view(healthy: usize, sizes: [(u64, u64); 3]) -> ClusterView {
+        let member = |(id, (size, in_use)): (u64, (u64, u64))| MemberView {
+            id: MemberId(id),
+            name: format!("m{id}"),
+            role: MemberRole::Voter,
+            peer_urls: Vec::new(),
+            client_urls: Vec::new(),
+            host: None,
+            reachability: Reachability::Answering,
+            status: Some(MemberStatus {
+                db_size: Wide(size << 20),
+                db_size_in_use: Wide(in_use << 20),
+                ..fixtures::member_status()
+            }),
+            last_seen: None,
+            unit: None,
+        };
+        let members = (1..).zip(sizes).map(member).collect();
+        ClusterView { members, tolerance: Tolerance::of(3, healthy), ..fixtures::cluster_view() }
+    }
+
+    fn after(minutes: i64, view: &ClusterView) -> Decision {
+        decide(&DefragSettings::default(), view, DUE, DUE.plus_millis(minutes * 60_000))
+    }
+
+    #[test]
+    fn only_members_that_reach_both_thresholds_are_defragmented() {
+        let mixed = view(3, [(1000, 600), (1000, 500), (100, 10)]);
+        assert_eq!(after(0, &mixed), Decision::Start(vec![mixed.members[1].id]));
+        assert!(matches!(after(0, &view(3, [(1000, 900); 3])), Decision::Skip(_)));
+    }
+
+    #[test]
+    fn a_run_waits_an_hour_for_an_idle_healthy_cluster_and_never_starts_later() {
+        let ready = view(3, [(1000, 100); 3]);
+        let busy = ClusterView { operation: Some(OperationId::from_random([1; 10])), ..ready.clone() };
+        for blocked in [busy, view(2, [(1000, 100); 3])] {
+            assert_eq!(after(59, &blocked), Decision::Wait);
+            assert!(matches!(after(60, &blocked), Decision::Skip(_)));
+        }
+        assert!(matches!((after(59, &ready), after(60, &ready)), (Decision::Start(_), Decision::Skip(_))));
+    }
+}

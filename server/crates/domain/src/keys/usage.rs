@@ -1,0 +1,35 @@
+//! The prefixes that take the most space and the most writes.
+
+use super::Key;
+use crate::wide::Wide;
+use serde::{Deserialize, Serialize};
+
+/// The keys of one prefix. A key counts toward its folder, cut to two levels: `/a/b/c/d` toward `/a/b/`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PrefixUsage {
+    /// The prefix; empty for keys that are in no folder.
+    pub prefix: Key,
+    /// Number of keys.
+    pub keys: Wide,
+    /// Bytes of the keys and their current values, without history.
+    pub bytes: Wide,
+    /// Number of writes to these keys since they were created. Deleted keys are not counted.
+    pub writes: Wide,
+}
+
+/// The top prefixes among the keys that the caller can see.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct KeyUsage {
+    /// Number of keys that were read.
+    pub keys: Wide,
+    /// Bytes of those keys and their values.
+    pub bytes: Wide,
+    /// False if the time limit ended the scan before the last key.
+    pub complete: bool,
+    /// The ten prefixes with the most bytes, largest first.
+    pub largest: Vec<PrefixUsage>,
+    /// The ten prefixes with the most writes, most first.
+    pub most_written: Vec<PrefixUsage>,
+}

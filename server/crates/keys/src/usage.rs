@@ -1,0 +1,123 @@
+//! Finds the largest and the most written prefixes in one pass over sorted keys, with constant memory.
+
+use crate::{
+    Reader, Visible,
+    index::{Child, child},
+};
+use quorate_domain::{
+    keys::{Key, KeyUsage, PrefixUsage},
+    wide::Wide,
+};
+use quorate_etcd::{EtcdError, MemberClient, Pair};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const TOP: usize = 10;
+/// One level would put all of Kubernetes under `/registry/`, and all of Patroni under `/service/`.
+const LEVELS: usize = 2;
+const PAGE_DEADLINE: Duration = Duration::from_secs(10);
+
+/// Reads the visible keys with their values, until all are read or `time_limit` has passed.
+///
+/// # Errors
+/// A range request failed.
+pub async fn prefix_usage(
+    client: &MemberClient,
+    visible: &Visible,
+    time_limit: Duration,
+) -> Result<KeyUsage, EtcdError> {
+    let (mut reader, mut tally) = (Reader::new(visible.below(b""), None, false), Tally::default());
+    let end = Instant::now() + time_limit;
+    while !reader.is_done() && Instant::now() < end {
+        let page = reader.ask(client, PAGE_DEADLINE).await?;
+        reader.took(&page);
+        // Totals need no common revision, and a pinned one could be compacted during the scan.
+        reader.renew();
+        page.pairs.iter().for_each(|pair| tally.add(pair));
+    }
+    Ok(tally.finish(reader.is_done()))
+}
+
+#[derive(Default)]
+struct Tally {
+    keys: u64,
+    bytes: u64,
+    /// The prefixes that can still get keys, outermost first.
+    open: Vec<PrefixUsage>,
+    largest: Vec<PrefixUsage>,
+    most_written: Vec<PrefixUsage>,
+}
+
+impl Tally {
+    fn add(&mut self, pair: &Pair) {
+        while let Some(done) = self.open.pop_if(|open| !open.prefix.is_prefix_of(&pair.key)) {
+            self.rank(&done);
+        }
+        let prefix = prefix_of(&pair.key);
+        let open = self.open.pop_if(|open| open.prefix.0 == prefix);
+        let mut usage = open.unwrap_or_else(|| PrefixUsage { prefix: Key(prefix.to_vec()), ..PrefixUsage::default() });
+        let bytes = (pair.key.len() + pair.value.len()) as u64;
+        usage.keys.0 += 1;
+        usage.bytes.0 += bytes;
+        usage.writes.0 += pair.version.unsigned_abs();
+        self.open.push(usage);
+        self.keys += 1;
+        self.bytes += bytes;
+    }
+
+    fn rank(&mut self, usage: &PrefixUsage) {
+        let insert = |top: &mut Vec<PrefixUsage>, by: fn(&PrefixUsage) -> u64| {
+            top.insert(top.partition_point(|other| by(other) >= by(usage)), usage.clone());
+            top.truncate(TOP);
+        };
+        insert(&mut self.largest, |usage| usage.bytes.0);
+        insert(&mut self.most_written, |usage| usage.writes.0);
+    }
+
+    fn finish(mut self, complete: bool) -> KeyUsage {
+        while let Some(done) = self.open.pop() {
+            self.rank(&done);
+        }
+        let Self { keys, bytes, largest, most_written, .. } = self;
+        KeyUsage { keys: Wide(keys), bytes: Wide(bytes), complete, largest, most_written }
+    }
+}
+
+fn prefix_of(key: &[u8]) -> &[u8] {
+    (0..LEVELS).fold(&key[..0], |prefix, _| match child(key, prefix, b"/") {
+        Child::Folder(folder) => folder,
+        Child::Key => prefix,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn usage(pairs: impl IntoIterator<Item = (String, usize, i64)>) -> KeyUsage {
+        let mut tally = Tally::default();
+        for (key, size, version) in pairs {
+            tally.add(&Pair { key: key.into_bytes(), value: vec![0; size], version, ..Pair::default() });
+        }
+        tally.finish(true)
+    }
+
+    #[test]
+    fn keys_around_a_subfolder_count_toward_one_prefix() {
+        let pairs =
+            [("/0", 0, 2), ("/a/a", 50, 1), ("/a/b/c/d", 10, 9), ("/a/b/e", 10, 9), ("/a/z", 50, 2), ("z", 0, 3)];
+        let found = usage(pairs.map(|(key, size, version)| (key.to_owned(), size, version)));
+        let rows = |top: &[PrefixUsage]| -> Vec<String> {
+            top.iter().map(|row| format!("{} {} {} {}", row.prefix, row.keys, row.bytes, row.writes)).collect()
+        };
+        assert_eq!(rows(&found.largest), ["/a/ 2 108 3", "/a/b/ 2 34 18", " 2 3 5"]);
+        assert_eq!(rows(&found.most_written), ["/a/b/ 2 34 18", " 2 3 5", "/a/ 2 108 3"]);
+        assert_eq!((found.keys, found.bytes), (Wide(6), Wide(145)));
+    }
+
+    #[test]
+    fn only_the_top_prefixes_are_kept() {
+        let found = usage((100..200).map(|n| (format!("/{n}/key"), n, 1)));
+        assert_eq!((found.largest.len(), &found.largest[0].prefix), (TOP, &Key::raw("/199/")));
+    }
+}

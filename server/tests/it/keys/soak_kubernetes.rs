@@ -1,0 +1,177 @@
+//! Kubernetes objects as a real kube-apiserver stores them. Its own API is the judge of the YAML.
+
+use super::{Keys, wide};
+use crate::support::outcome;
+use quorate_domain::Role;
+use quorate_testkit::{pki::Pki, until::until};
+use reqwest::{Method, StatusCode};
+use reqwest_with_tls::{Certificate, Client};
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, fs, net::TcpListener, time::Duration};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+const OBJECTS: &str = include_str!("../../cases/kubernetes.yaml");
+const TOKEN: &str = "test-token";
+
+struct ApiServer {
+    url: String,
+    http: Client,
+    _process: Child,
+    _dir: TempDir,
+}
+
+impl ApiServer {
+    /// On loopback. It encrypts `PodTemplate` objects at rest.
+    async fn start(etcd: &str) -> Self {
+        let (dir, pki) = (tempfile::tempdir().expect("a directory"), Pki::new("kubernetes"));
+        let pair = pki.member(&["127.0.0.1"]);
+        let encryption = json!({
+            "apiVersion": "apiserver.config.k8s.io/v1",
+            "kind": "EncryptionConfiguration",
+            "resources": [{
+                "resources": ["podtemplates"],
+                "providers": [{"aescbc": {"keys": [{"name": "one", "secret": "A".repeat(32)}]}}],
+            }],
+        });
+        let users = format!("{TOKEN},admin,admin,system:masters\n");
+        let files = [("crt", pair.certificate), ("key", pair.key), ("users", users), ("enc", encryption.to_string())];
+        for (name, content) in files {
+            fs::write(dir.path().join(name), content).expect(name);
+        }
+        let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
+        let process = Command::new("kube-apiserver")
+            .current_dir(dir.path())
+            .args([format!("--etcd-servers={etcd}"), format!("--secure-port={port}")])
+            .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none"])
+            .args(["--tls-cert-file=crt", "--tls-private-key-file=key", "--token-auth-file=users"])
+            .args(["--service-account-key-file=crt", "--service-account-signing-key-file=key"])
+            .args(["--service-account-issuer=test", "--service-cluster-ip-range=10.96.0.0/24"])
+            .args(["--authorization-mode=RBAC", "--encryption-provider-config=enc"])
+            .kill_on_drop(true)
+            .spawn()
+            .expect("kube-apiserver is installed; `make soak` installs it");
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let ca = Certificate::from_pem(pki.ca_pem().as_bytes()).expect("the CA");
+        let http = Client::builder().no_proxy().tls_certs_only([ca]).build().expect("a client");
+        let server = Self { url: format!("https://127.0.0.1:{port}"), http, _process: process, _dir: dir };
+        until(Duration::from_secs(120), "kube-apiserver is ready", async || {
+            let response = server.http.get(format!("{}/readyz", server.url)).bearer_auth(TOKEN).send().await;
+            response.is_ok_and(|response| response.status().is_success())
+        })
+        .await;
+        server
+    }
+
+    async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Value {
+        let request = self.http.request(method, format!("{}{path}", self.url)).bearer_auth(TOKEN);
+        let request = match body {
+            Some(body) => request.json(body),
+            None => request,
+        };
+        let response = request.send().await.expect(path);
+        let (status, answer): (_, Value) = (response.status(), response.json().await.expect(path));
+        assert!(status.is_success(), "{path}: {status} {answer}");
+        answer
+    }
+
+    /// The path of the object's collection; none for an internal kind such as `RangeAllocation`.
+    async fn collection(&self, object: &Value) -> Option<String> {
+        let version = object["apiVersion"].as_str()?;
+        let base = if version == "v1" { "/api/v1".to_owned() } else { format!("/apis/{version}") };
+        let discovery = self.call(Method::GET, &base, None).await;
+        let resources = discovery["resources"].as_array()?.iter().filter(|found| found["kind"] == object["kind"]);
+        let name = resources.filter_map(|found| found["name"].as_str()).find(|name| !name.contains('/'))?;
+        let namespace = object["metadata"]["namespace"].as_str().map(|name| format!("/namespaces/{name}"));
+        Some(format!("{base}{}/{name}", namespace.unwrap_or_default()))
+    }
+}
+
+/// Protobuf does not store null.
+fn without_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(without_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(without_nulls),
+        _ => {}
+    }
+}
+
+fn parsed(view: &Value) -> Value {
+    yaml_serde::from_str(view["text"].as_str().expect("text")).expect("YAML")
+}
+
+/// Compares each object in protobuf with the API's, and returns the kinds.
+async fn compare_all(keys: &Keys, server: &ApiServer) -> BTreeSet<String> {
+    let (mut kinds, mut different) = (BTreeSet::new(), Vec::new());
+    for key in keys.names(Role::Admin, "/registry/", "", "1000").await {
+        let view = keys.get("/keys/value", &[("key", key.as_str()), ("reveal", "true")]).await;
+        if view["kubernetes"]["encoding"] != "protobuf" {
+            continue;
+        }
+        assert_eq!(view["form"], "yaml", "{key}");
+        let shown = parsed(&view);
+        let Some(collection) = server.collection(&shown).await else { continue };
+        let name = shown["metadata"]["name"].as_str().expect("a name");
+        let mut served = server.call(Method::GET, &format!("{collection}/{name}"), None).await;
+        // The resource version is etcd's revision and is not stored. Another one means that a controller wrote since.
+        if served["metadata"]["resourceVersion"].take() != view["meta"]["mod_revision"] {
+            continue;
+        }
+        without_nulls(&mut served);
+        if shown != served {
+            different.push(format!("{key}\n shown  {shown}\n served {served}"));
+        }
+        kinds.insert(shown["kind"].as_str().expect("a kind").to_owned());
+    }
+    assert!(different.is_empty(), "{} objects differ:\n{}", different.len(), different.join("\n"));
+    kinds
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_of_a_real_kube_apiserver_are_shown_as_its_api_shows_them() {
+    let keys = Keys::of(1).await;
+    let server = ApiServer::start(keys.etcd.member(0).client_url()).await;
+    let objects: Vec<Value> = yaml_serde::from_str(OBJECTS).expect("objects");
+    for object in &objects {
+        server.call(Method::POST, &server.collection(object).await.expect("a known kind"), Some(object)).await;
+    }
+    let kinds = compare_all(&keys, &server).await;
+    for kind in objects.iter().filter_map(|object| object["kind"].as_str()).chain(["ClusterRole", "FlowSchema"]) {
+        assert!(kinds.contains(kind) || kind == "PodTemplate", "{kind} is not in {kinds:?}");
+    }
+
+    let secret = keys.get("/keys/value", &[("key", "/registry/secrets/shop/db")]).await;
+    assert_eq!((&secret["masked"], &secret["text"], &secret["kubernetes"]), (&json!(true), &json!(""), &Value::Null));
+    let query = [("key", "/registry/secrets/shop/db"), ("from", "1")];
+    assert_eq!(outcome(keys.asked(Role::Admin, Method::GET, "/keys/diff", &query)).await.0, StatusCode::FORBIDDEN);
+    let encrypted = keys.get("/keys/value", &[("key", "/registry/podtemplates/shop/web")]).await;
+    assert_eq!((&encrypted["kubernetes"]["encoding"], &encrypted["form"]), (&json!("encrypted"), &json!("hex")));
+
+    let (key, path) = ("/registry/deployments/shop/web", "/apis/apps/v1/namespaces/shop/deployments/web");
+    let before = keys.get("/keys/value", &[("key", key)]).await;
+    let snapshot = keys.snapshot().await;
+    let mut deployment = server.call(Method::GET, path, None).await;
+    deployment["spec"]["replicas"] = json!(3);
+    server.call(Method::PUT, path, Some(&deployment)).await;
+    let from = wide(&before["meta"]["mod_revision"]).to_string();
+    let diff = keys.get("/keys/diff", &[("key", key), ("from", from.as_str())]).await;
+    let lines = diff["lines"].as_array().expect("lines");
+    for (change, text) in [("removed", "  replicas: 0"), ("added", "  replicas: 3")] {
+        assert!(lines.contains(&json!({"change": change, "text": text})), "{diff}");
+    }
+
+    let open = format!("/snapshots/{}/open", snapshot["id"].as_str().expect("an id"));
+    let opened = keys.json(Method::POST, &open, Value::Null).await;
+    let id = opened["id"].as_str().expect("an id");
+    until(Duration::from_secs(60), "the snapshot is open", async || {
+        keys.json(Method::GET, &format!("/opened-snapshots/{id}"), Value::Null).await["phase"] == "open"
+    })
+    .await;
+    let in_snapshot =
+        async |key| keys.json(Method::GET, &format!("/clusters/{id}/keys/value?key={key}"), Value::Null).await;
+    assert_eq!(in_snapshot(key).await["text"], before["text"]);
+    assert_eq!(in_snapshot("/registry/secrets/shop/db").await["masked"], true);
+}
