@@ -92,6 +92,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/clusters/:id/rescue") view=Page::Changes(C::Rescue) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/settings") view=Page::Changes(C::Settings) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/config") view=Page::Upkeep(U::ClusterConfig) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/maintenance") view=Page::Upkeep(U::ClusterMaintenance) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/security") view=Page::Upkeep(U::ClusterSecurity) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/metrics") view=Page::Upkeep(U::ClusterMetrics) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/logs") view=Page::Upkeep(U::ClusterLogs) ssr=SsrMode::Async/>

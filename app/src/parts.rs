@@ -92,6 +92,7 @@ pub(crate) enum ChangePage {
 pub(crate) enum UpkeepPage {
     ClusterConfig,
     ClusterSecurity,
+    ClusterMaintenance,
     ClusterLogs,
     ClusterMetrics,
     ClusterBackups,
@@ -152,6 +153,7 @@ fn upkeep(page: UpkeepPage) -> Result<AnyView, SplitLoaderError> {
     Ok(match page {
         UpkeepPage::ClusterConfig => cluster::Config(),
         UpkeepPage::ClusterSecurity => cluster::Security(),
+        UpkeepPage::ClusterMaintenance => cluster::Maintenance(),
         UpkeepPage::ClusterLogs => cluster::Logs(),
         UpkeepPage::ClusterMetrics => cluster::Metrics(),
         UpkeepPage::ClusterBackups => cluster::Backups(),

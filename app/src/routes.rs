@@ -68,6 +68,10 @@ pub(crate) fn cluster_config(id: &ClusterId) -> String {
 }
 
 /// Certificates, etcd users and client configuration of a cluster.
+pub(crate) fn cluster_maintenance(id: &ClusterId) -> String {
+    format!("/clusters/{id}/maintenance")
+}
+
 pub(crate) fn cluster_security(id: &ClusterId) -> String {
     format!("/clusters/{id}/security")
 }

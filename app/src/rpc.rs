@@ -11,6 +11,7 @@ pub(crate) mod console;
 pub(crate) mod fleet;
 pub(crate) mod hosts;
 pub(crate) mod keys;
+pub(crate) mod maintenance;
 pub(crate) mod many_hosts;
 pub(crate) mod notifications;
 pub(crate) mod oidc;

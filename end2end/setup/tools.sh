@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|deny|nfpm|alerting|patroni|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|deny|nfpm|alerting|patroni|kube-apiserver|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -49,12 +49,24 @@ install_alerting() {
   done
 }
 
+# Debian has no package of it. Only this program is kept from the conda-forge package.
+install_kube_apiserver() {
+  local prefix
+  have micromamba || die "kube-apiserver not found; put it on PATH, or install micromamba to get it from conda-forge"
+  say "installing kube-apiserver"
+  prefix=$(mktemp -d)
+  micromamba create --quiet --yes --no-deps --prefix "$prefix/env" --override-channels --channel conda-forge kubernetes-server=1.34
+  install -D "$prefix/env/bin/kube-apiserver" "$GO_TOOLS/kube-apiserver"
+  rm -rf "$prefix"
+}
+
 for tool in "$@"; do
   case $tool in
     nextest) have cargo-nextest || install_nextest ;;
     deny) have cargo-deny || { say "installing cargo-deny"; cargo install --locked --quiet cargo-deny; } ;;
     nfpm) have nfpm || install_nfpm ;;
     patroni) install_patroni ;;
+    kube-apiserver) have kube-apiserver || install_kube_apiserver ;;
     alerting) install_alerting ;;
     node-modules) # npm is asked only when the lock file changed, so that a second run needs no network
       if ! cmp -s end2end/package-lock.json end2end/node_modules/.installed-lock; then

@@ -21,6 +21,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/clusters/:id/rescue": [`${of}/rescue`, "Recover cluster"],
     "/clusters/:id/settings": [`${of}/settings`, "Change settings"],
     "/clusters/:id/config": [`${of}/config`, cluster.name],
+    "/clusters/:id/maintenance": [`${of}/maintenance`, cluster.name],
     "/clusters/:id/security": [`${of}/security`, cluster.name],
     "/clusters/:id/metrics": [`${of}/metrics`, cluster.name],
     "/clusters/:id/logs": [`${of}/logs`, cluster.name],

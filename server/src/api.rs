@@ -13,6 +13,7 @@ mod consistency;
 mod console;
 mod credentials;
 mod discovery;
+mod defrag_schedule;
 mod drills;
 mod etcd_users;
 mod fleet;
@@ -154,6 +155,12 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(keys::get_key_settings, keys::set_key_settings))
         .routes(routes!(keys::search::search_keys))
         .routes(routes!(keys::search::scan_key_sizes))
+        .routes(routes!(keys::search::get_key_usage))
+        .routes(routes!(
+            defrag_schedule::get_defrag_schedule,
+            defrag_schedule::set_defrag_schedule,
+            defrag_schedule::delete_defrag_schedule
+        ))
         .routes(routes!(keys::values::get_key_value, keys::edits::put_key, keys::edits::delete_key))
         .routes(routes!(keys::values::get_key_value_raw))
         .routes(routes!(keys::values::get_key_history))

@@ -8,6 +8,7 @@ mod change;
 mod config;
 mod connection;
 mod logs;
+mod maintenance;
 mod members;
 mod metrics;
 mod no_quorum;
@@ -19,6 +20,7 @@ mod two_persons;
 pub(crate) use backups::Backups;
 pub(crate) use config::Config;
 pub(crate) use logs::Logs;
+pub(crate) use maintenance::Maintenance;
 pub(crate) use metrics::Metrics;
 pub(crate) use security::Security;
 
@@ -312,6 +314,7 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
             {may(Action::ViewKeys).then(|| tab(routes::cluster_keys(&id), "Keys"))}
             {may(Action::ViewKeys).then(|| tab(routes::cluster_leases(&id), "Leases"))}
             {tab(routes::cluster_backups(&id), "Backups")}
+            {tab(routes::cluster_maintenance(&id), "Maintenance")}
             {tab(routes::cluster_security(&id), "Security")}
             {may(Action::CheckHosts).then(|| tab(routes::cluster_config(&id), "Config"))}
             {may(Action::CheckHosts).then(|| tab(routes::cluster_logs(&id), "Logs"))}

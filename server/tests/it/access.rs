@@ -154,6 +154,10 @@ fn table() -> Vec<Row> {
             Some(json!({"masked": [], "hash_in_audit": false, "undo_hours": 72})),
         ),
         row("search_keys", M::POST, "/clusters/c-none/keys/search", R::Viewer, Some(json!({"pattern": "a"}))),
+        row("get_key_usage", M::GET, "/clusters/c-none/keys/usage", R::Viewer, None),
+        row("get_defrag_schedule", M::GET, "/clusters/c-none/defrag-schedule", R::Viewer, None),
+        row("set_defrag_schedule", M::PUT, "/clusters/c-none/defrag-schedule", R::Operator, Some(json!({}))),
+        row("delete_defrag_schedule", M::DELETE, "/clusters/c-none/defrag-schedule", R::Operator, None),
         row("scan_key_sizes", M::POST, "/clusters/c-none/keys/sizes", R::Viewer, Some(json!({"prefix": "/"}))),
         row("get_key_value", M::GET, "/clusters/c-none/keys/value?key=/a", R::Operator, None),
         row(

@@ -45,7 +45,7 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     });
     let entries: Vec<Entry> = [
         (tend, "Edit labels…", opens(labels)),
-        (tend, "Schedule maintenance…", opens(maintenance)),
+        (tend, "Maintenance window…", opens(maintenance)),
         (dangerous, "Two-person rule…", opens(rule)),
         (dangerous, "Connection…", opens(connect)),
         (dangerous && (!tls || plain_peers), "Enable TLS…", starts(OperationKind::EnableTls)),

@@ -143,6 +143,7 @@ impl Console {
         self.keys.start_idle_index_job(jobs);
         self.operations.start_host_task_job(jobs);
         self.operations.start_renewal_job(jobs);
+        self.operations.start_defrag_schedule_job(jobs);
         self.operations.start_approval_expiry_job(jobs);
         self.notifications.start_delivery_job(jobs);
         self.start_backup_status_job();

@@ -19,6 +19,7 @@ mod preview;
 mod rules;
 mod settings;
 mod undo;
+mod usage;
 mod values;
 mod work;
 

@@ -6,6 +6,7 @@ mod certificate_store;
 mod clusters;
 mod connection;
 mod consistency;
+mod defrag_schedule;
 mod host_tasks;
 mod inventory;
 mod reach;

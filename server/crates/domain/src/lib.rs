@@ -12,6 +12,7 @@ pub mod cluster;
 pub mod config;
 pub mod connect;
 pub mod console_backup;
+pub mod defrag_schedule;
 pub mod discovery;
 pub mod etcd_auth;
 pub mod etcd_conf;

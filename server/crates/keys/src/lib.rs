@@ -15,6 +15,7 @@ mod matcher;
 mod merge;
 pub mod pager;
 mod reader;
+mod usage;
 mod visible;
 
 pub use budget::Budget;
@@ -25,4 +26,5 @@ pub use kubernetes::object as kubernetes_object;
 pub use matcher::Matcher;
 pub use merge::merge;
 pub use reader::Reader;
+pub use usage::prefix_usage;
 pub use visible::{KeyRange, Visible};

@@ -16,6 +16,7 @@ mod codes;
 mod console_backups;
 mod copies;
 mod data_dir;
+mod defrag_schedules;
 mod drills;
 mod error;
 mod fleet;
