@@ -194,7 +194,8 @@ impl Campaign {
         judge::assert_one_member_down_at_a_time(&self.cluster.site.lab, &staying, since, outage).await;
         let writes = self.writer.assert_members(&members, LINES[self.line]).await;
         eprintln!("round {round}: passed in {:.1?}, {writes} writes so far, retries: {retries:?}", started.elapsed());
-        fault != Fault::FullDisk && !retries.is_empty()
+        // A defragmentation with an unknown result is deliberately left to the user.
+        fault != Fault::FullDisk && retries.iter().any(|reason| !reason.contains("not repeated"))
     }
 }
 
