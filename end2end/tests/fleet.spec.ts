@@ -52,14 +52,14 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
   await open(page, `/clusters/${cluster.id}`);
   await live(page);
   await page.getByRole("button", { name: "Actions", exact: true }).click();
-  await page.getByRole("menuitem", { name: "Schedule maintenance…" }).click();
+  await page.getByRole("menuitem", { name: "Maintenance window…" }).click();
   const maintenance = page.getByRole("dialog", { name: "Maintenance window" });
   await maintenance.getByRole("button", { name: "Schedule" }).click();
   await expect(maintenance.getByText("Enter a reason")).toBeVisible();
   await maintenance.getByLabel("Reason").fill("new disks");
   await maintenance.getByLabel("Duration").selectOption({ label: "2 h" });
   await maintenance.getByRole("button", { name: "Schedule" }).click();
-  await expect(page.getByText(/Under maintenance by e2e-operator until .* left\): new disks/)).toBeVisible();
+  await expect(page.getByText(/Maintenance window by e2e-operator until .* left\): new disks/)).toBeVisible();
   await shotsWideAndNarrow(page, "cluster-maintenance");
 
   const other = server.api.begin("rolling_restart", { cluster: cluster.id });
@@ -74,14 +74,14 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
     await expect(silenced).toContainText("Member down", { timeout: 20_000 });
     await expect(page.getByRole("region", { name: "Needs attention" })).toHaveCount(0);
     await expect(row).toContainText("Silenced: At risk");
-    await expect(row).toContainText(/maintenance, \d+ (h|min) left/);
+    await expect(row).toContainText(/maintenance window, \d+ (h|min) left/);
     await shotsWideAndNarrow(page, "fleet-silenced");
   } finally {
     await labAsync(["exec", lost.number, "systemctl", "start", "etcd"]);
   }
   await server.api.healthy(cluster.name);
   await open(page, `/clusters/${cluster.id}`);
-  await page.getByRole("button", { name: "End maintenance…" }).click();
-  await page.getByRole("dialog", { name: "End the maintenance window?" }).getByRole("button", { name: "End maintenance" }).click();
-  await expect(page.getByText(/Under maintenance by/)).toHaveCount(0);
+  await page.getByRole("button", { name: "End maintenance window…" }).click();
+  await page.getByRole("dialog", { name: "End the maintenance window?" }).getByRole("button", { name: "End window" }).click();
+  await expect(page.getByText(/Maintenance window by/)).toHaveCount(0);
 });

@@ -74,8 +74,8 @@ fn db_cell(view: &ClusterView) -> Cell {
 /// The name with what people noted.
 fn name_cell(view: &ClusterView, now: Timestamp) -> Cell {
     let state = view.notes.maintenance.as_ref().and_then(|m| match m.phase(now) {
-        Phase::Active => Some(format!("maintenance, {} left", format::age(m.until.since(now)))),
-        Phase::Planned => Some(format!("maintenance {}", format::until(m.from.since(now)))),
+        Phase::Active => Some(format!("maintenance window, {} left", format::age(m.until.since(now)))),
+        Phase::Planned => Some(format!("maintenance window {}", format::until(m.from.since(now)))),
         Phase::Over => None,
     });
     let (href, text) = (routes::cluster(&view.id), view.name.clone());
@@ -149,7 +149,7 @@ mod tests {
         let Cell::Noted { state, labels, .. } = name_cell(&view, NOW) else { panic!("a name") };
         assert_eq!(
             (state.as_deref(), labels.as_slice()),
-            (Some("maintenance, 1 h left"), &["env=prod".to_owned()][..])
+            (Some("maintenance window, 1 h left"), &["env=prod".to_owned()][..])
         );
     }
 }
