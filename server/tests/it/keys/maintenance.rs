@@ -54,7 +54,7 @@ async fn a_defragmentation_schedule_is_validated_stored_and_deleted() {
 async fn next_run(keys: &Keys, min_bytes: u64) -> Value {
     let settings = json!({"cron": "* * * * *", "min_bytes": min_bytes.to_string()});
     let before = keys.json(Method::PUT, &format!("/clusters/{}/defrag-schedule", keys.cluster), settings).await;
-    keys.app.clock.advance(Duration::from_secs(60));
+    keys.app.clock.advance(60_000);
     until_some(Duration::from_secs(120), "the schedule runs", async || {
         Some(keys.get("/defrag-schedule", &[]).await["last_run"].take()).filter(|run| *run != before["last_run"])
     })
