@@ -119,7 +119,6 @@ async fn maintain(layout: &str) {
     cluster.assert_writable_and_intact(3 << 20).await;
 
     // An idle cluster at its compact revision, where the restarted victim has no cached hash.
-    cluster.run("compact", json!({"cluster": cluster.id, "keep_revisions": 0})).await;
     let revision = cluster.etcd_status(0).await["header"]["revision"].to_string();
     site.etcdctl(0, &format!("compact --physical {revision}")).await;
     site.lab.exec(&site.lab.hosts()[2], "systemctl restart etcd").await;
@@ -151,22 +150,22 @@ async fn a_cluster_with_tls_and_authentication_recovers_from_both_alarms() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_3_4() {
-    maintain("flags+login+3.4.23").await;
+    maintain("flags+login+v3.4.23").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_3_5() {
-    maintain(&format!("env-root+login+wal-dir+{ETCD_3_5}")).await;
+    maintain(&format!("env-root+login+wal-dir+v{ETCD_3_5}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_3_6() {
-    maintain(&format!("yaml-tls+login+data-mount+{ETCD_3_6}")).await;
+    maintain(&format!("yaml-tls+login+data-mount+v{ETCD_3_6}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_3_7() {
-    maintain(&format!("env-tls+fast+login+no-loopback+{ETCD_3_7}")).await;
+    maintain(&format!("env-tls+fast+login+no-loopback+v{ETCD_3_7}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,11 +8,18 @@ use crate::{
     space,
     steps::restore::seconds_for,
 };
-use quorate_domain::{cluster::MemberStatus, space::headroom_limit, wide::Wide, words::bytes};
+use quorate_domain::{
+    cluster::MemberStatus,
+    space::{ConsistencyVerdict, fragmentation, headroom_limit},
+    wide::Wide,
+    words::bytes,
+};
 use quorate_etcd::{EtcdError, MemberClient};
 use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(10);
+/// How long a member may take to respond again after the connection was lost during its defragmentation.
+const RECONNECT: Duration = Duration::from_secs(120);
 
 impl StepExecutor {
     pub(super) async fn space_call(
@@ -29,9 +36,11 @@ impl StepExecutor {
             }
             SpaceCall::CheckHeadroom { quota } => self.check_headroom(place, cluster, quota.0).await,
             SpaceCall::CompareHashes { except } => {
-                let report = self.planner.compare_hashes(cluster).await.map_err(OperationError::Verify)?;
+                let report = self.planner.compare_hashes(cluster).await.map_err(OperationError::MemberDown)?;
                 if !report.agrees_except(except) {
-                    return Err(OperationError::Verify(format!("{}. No alarm was disarmed", report.summary())));
+                    let incomplete = report.verdict == ConsistencyVerdict::Incomplete;
+                    let error = if incomplete { OperationError::MemberDown } else { OperationError::Verify };
+                    return Err(error(format!("{}. No alarm was disarmed", report.summary())));
                 }
                 self.say(place, report.summary());
                 Ok(())
@@ -46,7 +55,7 @@ impl StepExecutor {
         member: &MemberTarget,
     ) -> Result<(MemberClient, MemberStatus), OperationError> {
         let client = self.planner.client(cluster, member).await;
-        let client = client.map_err(|why| OperationError::Verify(format!("{}: {why}", member.name)))?;
+        let client = client.map_err(|why| OperationError::MemberDown(format!("{}: {why}", member.name)))?;
         let status = client.status(DEADLINE).await.map_err(failed(member, "read the status"))?.status;
         Ok((client, status))
     }
@@ -85,7 +94,7 @@ impl StepExecutor {
         if let Some((id, data_dir)) = member.host.as_ref().zip(data_dir) {
             let host = self.planner.connect(id, name).await?;
             let free = space::free_bytes(&host, data_dir).await;
-            let free = free.map_err(|why| OperationError::Verify(format!("{name}: {why}")))?;
+            let free = free.map_err(|why| OperationError::MemberDown(format!("{name}: {why}")))?;
             let needed = space::room_for_copy(before.db_size_in_use.0);
             if free < needed {
                 return Err(OperationError::Verify(format!(
@@ -96,12 +105,34 @@ impl StepExecutor {
             }
         }
         let begun = Instant::now();
-        client.defragment(deadline_for(&before)).await.map_err(|error| defragment_failure(member, error))?;
+        match client.defragment(deadline_for(&before)).await {
+            Err(error @ EtcdError::Unreachable { .. }) => self.after_lost_connection(cluster, member, error).await?,
+            result => result.map_err(|error| defragment_failure(member, error))?,
+        }
         let seconds = begun.elapsed().as_secs_f32();
-        let after = client.status(DEADLINE).await.map_err(failed(member, "read the status"))?.status;
+        // No error here, which would repeat the request.
+        let Ok((_, after)) = self.client_and_status(cluster, member).await else { return Ok(()) };
         let (from, to) = (bytes(before.db_size.0), bytes(after.db_size.0));
         self.say(place, format!("{name}: defragmented from {from} to {to} in {seconds:.1} s"));
         Ok(())
+    }
+
+    /// A member reports its status only after a defragmentation has ended. Its size then shows whether a crash interrupted it.
+    async fn after_lost_connection(
+        &self,
+        cluster: &ClusterTarget,
+        member: &MemberTarget,
+        error: EtcdError,
+    ) -> Result<(), OperationError> {
+        let begun = Instant::now();
+        while begun.elapsed() < RECONNECT {
+            match self.client_and_status(cluster, member).await {
+                Ok((_, status)) if fragmentation(status.db_size.0, status.db_size_in_use.0) < 5 => return Ok(()),
+                Ok(_) => return Err(failed(member, "defragment the database")(error)),
+                Err(_) => tokio::time::sleep(Duration::from_millis(500)).await,
+            }
+        }
+        Err(defragment_failure(member, error))
     }
 
     async fn check_headroom(&self, place: &Place, cluster: &ClusterTarget, quota: u64) -> Result<(), OperationError> {
@@ -119,7 +150,7 @@ impl StepExecutor {
     async fn disarm(&self, place: &Place, cluster: &ClusterTarget, name: &str) -> Result<(), OperationError> {
         let Some(member) = cluster.members.first() else { return Ok(()) };
         let (client, _) = self.client_and_status(cluster, member).await?;
-        let seen = self.planner.observe(cluster).await.map_err(OperationError::Verify)?;
+        let seen = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
         let raised: Vec<_> = alarms::raised(&seen).into_iter().filter(|alarm| alarm.name == name).collect();
         if raised.is_empty() {
             self.say(place, format!("no {name} alarm is raised"));
@@ -139,10 +170,13 @@ fn deadline_for(status: &MemberStatus) -> Duration {
 
 fn failed(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> OperationError + use<> {
     let prefix = format!("{}: cannot {action}", member.name);
-    move |error| OperationError::Verify(format!("{prefix}: {error}"))
+    move |error| match error.passes() {
+        true => OperationError::MemberDown(format!("{prefix}: {error}")),
+        false => OperationError::Verify(format!("{prefix}: {error}")),
+    }
 }
 
-/// Never a transient error, which the executor would retry.
+/// A request that etcd may have received is not repeated.
 fn defragment_failure(member: &MemberTarget, error: EtcdError) -> OperationError {
     if !error.may_have_happened() {
         return failed(member, "defragment the database")(error);
@@ -178,6 +212,6 @@ mod tests {
     fn a_defragmentation_that_timed_out_is_not_retried() {
         let member = &sample::scene(1, &[]).target().members[0];
         let error = defragment_failure(member, EtcdError::Deadline { deadline: DEADLINE });
-        assert!(!error.transient() && error.to_string().contains("not repeated"), "{error}");
+        assert!(matches!(&error, OperationError::Verify(why) if why.contains("not repeated")), "{error}");
     }
 }
