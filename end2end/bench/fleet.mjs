@@ -5,6 +5,7 @@
 import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { Agent, get, request } from "node:http";
 import { tmpdir } from "node:os";
+import { alertDelivery } from "../lib/alerts.mjs";
 import { median, quantile, report } from "../lib/bench.mjs";
 import { Api, addUser, createToken, newPassword, sessionCookie, startConsole, until } from "../lib/console.mjs";
 import { examples, startEtcd } from "../lib/etcd.mjs";
@@ -313,5 +314,6 @@ try {
 } finally {
   await etcd.stop();
 }
+rows.push(...await alertDelivery());
 report("fleet", rows);
 process.exit();
