@@ -26,6 +26,8 @@ pub(crate) fn start(kind: OperationKind) -> (Start, Option<&'static str>) {
         }
         K::RescueCluster => (Start::ClusterForm(routes::rescue), None),
         K::ShrinkCluster => (Start::ClusterForm(routes::shrink), Some("shrink")),
+        K::UpgradeCluster => (Start::ClusterForm(|id| format!("/clusters/{id}/upgrade")), Some("upgrade etcd")),
+        K::DowngradeCluster => (Start::ClusterForm(|id| format!("/clusters/{id}/downgrade")), None),
         K::ReplaceMember => (Start::MemberForm("replace"), None),
         K::UpdateMemberUrls => (Start::MemberForm("addresses"), None),
         K::Compact => (Start::Review("Compact"), None),

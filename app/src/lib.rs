@@ -88,6 +88,8 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/clusters/:id/addresses/:member") view=Page::Changes(C::MemberUrls) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/change/:kind/:member") view=Page::Changes(C::Member) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/shrink") view=Page::Changes(C::Shrink) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/upgrade") view=Page::Changes(C::Upgrade) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/downgrade") view=Page::Changes(C::Downgrade) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/restore") view=Page::Changes(C::Restore) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/rescue") view=Page::Changes(C::Rescue) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/settings") view=Page::Changes(C::Settings) ssr=SsrMode::Async/>

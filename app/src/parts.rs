@@ -29,7 +29,7 @@ use crate::{
         delete_keys::DeleteKeys, edit_settings::EditSettings, import_keys::ImportKeys, install_cluster::InstallCluster,
         replace_member::ReplaceMember, rescue_cluster::RescueCluster, restore_in_place::RestoreInPlace,
         restore_new::RestoreNew, rotate_ssh_key::RotateSshKey, shrink_cluster::ShrinkCluster,
-        update_member_urls::UpdateMemberUrls,
+        update_member_urls::UpdateMemberUrls, upgrade::{DowngradeCluster, UpgradeCluster},
     },
 };
 use leptos::{
@@ -75,6 +75,8 @@ pub(crate) enum ChangePage {
     MemberUrls,
     Member,
     Shrink,
+    Upgrade,
+    Downgrade,
     Restore,
     RestoreNew,
     Rescue,
@@ -135,6 +137,8 @@ fn changes(page: ChangePage) -> Result<AnyView, SplitLoaderError> {
         ChangePage::MemberUrls => UpdateMemberUrls(),
         ChangePage::Member => ChangeMember(),
         ChangePage::Shrink => ShrinkCluster(),
+        ChangePage::Upgrade => UpgradeCluster(),
+        ChangePage::Downgrade => DowngradeCluster(),
         ChangePage::Restore => RestoreInPlace(),
         ChangePage::RestoreNew => RestoreNew(),
         ChangePage::Rescue => RescueCluster(),

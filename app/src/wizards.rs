@@ -17,6 +17,7 @@ mod restoring;
 pub(crate) mod rotate_ssh_key;
 pub(crate) mod shrink_cluster;
 pub(crate) mod update_member_urls;
+pub(crate) mod upgrade;
 
 use crate::{
     components::{
@@ -42,6 +43,7 @@ use quorate_domain::{
     operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
+    version::Version,
 };
 use serde::Serialize;
 use std::time::Duration;
@@ -142,6 +144,15 @@ fn cluster_and_hosts() -> Data<(ClusterView, Vec<HostSummary>)> {
         let page = rpc::clusters::cluster(id.parse().map_err(|_| no_such("cluster"))?).await?;
         Ok((page.view, rpc::hosts::hosts().await?))
     })
+}
+
+/// The distinct versions that the members report, oldest first.
+fn running_versions(cluster: &ClusterView) -> Vec<Version> {
+    let mut versions: Vec<Version> =
+        cluster.members.iter().filter_map(|member| member.status.as_ref()?.version.parse().ok()).collect();
+    crate::order::sort_by_key(&mut versions, |version| *version);
+    versions.dedup();
+    versions
 }
 
 /// The path's cluster.

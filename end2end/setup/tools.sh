@@ -27,6 +27,11 @@ install_patroni() {
     as_root service postgresql stop || true
     as_root systemctl disable postgresql &>/dev/null || true
   fi
+  # The distribution's Patroni is the client that is too old for a current etcd.
+  if [[ ! -x /usr/bin/patroni ]]; then
+    apt_install patroni python3-etcd
+    as_root systemctl disable --now patroni &>/dev/null || true
+  fi
   [[ ! -x $home/bin/patroni ]] || return 0
   say "installing Patroni"
   /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv

@@ -17,6 +17,8 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/clusters/:id/addresses/:member": [`${of}/addresses/${member}`, "Change member URLs"],
     "/clusters/:id/change/:kind/:member": [`${of}/change/rolling_restart/all`, "Restart members"],
     "/clusters/:id/shrink": [`${of}/shrink`, "Shrink the cluster"],
+    "/clusters/:id/upgrade": [`${of}/upgrade`, "Upgrade etcd"],
+    "/clusters/:id/downgrade": [`${of}/downgrade`, "Downgrade etcd"],
     "/clusters/:id/restore": [`${of}/restore?snapshot=${snapshot}`, "Restore in place"],
     "/clusters/:id/rescue": [`${of}/rescue`, "Recover cluster"],
     "/clusters/:id/settings": [`${of}/settings`, "Change settings"],

@@ -35,6 +35,7 @@ mod matrix;
 mod membership;
 mod mirror;
 mod packages;
+mod patroni;
 mod read_only;
 mod rescue;
 mod rescue_membership;
@@ -52,6 +53,7 @@ mod tls_operations;
 mod trust;
 mod undo;
 mod unit;
+mod upgrade_clients;
 mod urls;
 
 use quorate_testkit::{

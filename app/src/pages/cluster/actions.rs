@@ -51,6 +51,8 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
         (dangerous && (!tls || plain_peers), "Enable TLS…", starts(OperationKind::EnableTls)),
         (dangerous && tls, "Renew certificates…", starts(OperationKind::RenewCertificates)),
         (dangerous && tls, "Rotate CA…", starts(OperationKind::RotateCa)),
+        (dangerous, "Upgrade etcd…", starts(OperationKind::UpgradeCluster)),
+        (dangerous, "Downgrade etcd…", starts(OperationKind::DowngradeCluster)),
         (dangerous, "Uninstall cluster…", starts(OperationKind::UninstallCluster)),
         (forget, "Remove from console…", opens(removal)),
     ]
