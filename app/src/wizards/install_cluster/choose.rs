@@ -132,7 +132,8 @@ fn summary(version: Version) -> AnyView {
     }
 }
 
-fn marks(version: Version) -> AnyView {
+/// The known issues of a version.
+pub(in crate::wizards) fn marks(version: Version) -> AnyView {
     let marks = version.marks();
     if marks.is_empty() {
         return summary(version);
