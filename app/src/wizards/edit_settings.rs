@@ -2,31 +2,34 @@
 
 use crate::{
     components::{
-        field::{Field, Select},
+        field::{Field, Select, TextArea},
+        load::load,
         task::Task,
     },
     data::Boxed,
-    pages::{page_head, path_id},
-    wizards::{MIB, ask, form_end, option, plan_of_path, request, stages},
+    pages::page_head,
+    wizards::{MIB, ask, cluster_of_path, form_end, option, plan_of_path, request, running_versions, stages},
 };
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
+    cluster::ClusterView,
+    etcd_settings::{self, Setting},
     membership::{ClusterSettings, SettingsParams},
     operation::OperationKind,
     plan::{PlanRequest, PlanView},
     problem::FieldError,
+    version::Version,
 };
-use std::str::FromStr;
+use std::{collections::BTreeMap, str::FromStr};
 
 /// The page.
 #[component]
 pub(crate) fn EditSettings() -> AnyView {
-    let cluster = path_id();
     let (plan, form) = (plan_of_path(), Form::new());
     view! {
         {page_head("Change settings", ().into_any())}
-        {stages(plan, "Change", move || form_view(form, cluster, plan))}
+        {load(cluster_of_path(), move |cluster| stages(plan, "Change", move || form_view(form, &cluster, plan)))}
     }
     .boxed()
 }
@@ -40,6 +43,7 @@ struct Form {
     election: RwSignal<String>,
     snapshot_count: RwSignal<String>,
     log_level: RwSignal<String>,
+    flags: RwSignal<String>,
     task: Task,
 }
 
@@ -57,6 +61,20 @@ fn number<N: FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>) -> 
     number
 }
 
+/// Parses one `name=value` per line. The dashes of a pasted flag are ignored.
+fn flags(text: &str, errors: &mut Vec<FieldError>) -> BTreeMap<String, String> {
+    let mut flags = BTreeMap::new();
+    for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
+        let message = match line.trim_start_matches('-').split_once('=') {
+            Some((name, value)) if flags.insert(name.trim().to_owned(), value.trim().to_owned()).is_none() => continue,
+            Some((name, _)) => format!("{name} is given twice. Remove one of the lines"),
+            None => format!("Invalid line “{line}”: use name=value"),
+        };
+        errors.push(FieldError { field: "flags".into(), message });
+    }
+    flags
+}
+
 impl Form {
     fn new() -> Self {
         let empty = || RwSignal::new(String::new());
@@ -67,11 +85,12 @@ impl Form {
             election: empty(),
             snapshot_count: empty(),
             log_level: empty(),
+            flags: empty(),
             task: Task::new(),
         }
     }
 
-    fn request(self, cluster: &str) -> Result<PlanRequest, Vec<FieldError>> {
+    fn request(self, cluster: ClusterId) -> Result<PlanRequest, Vec<FieldError>> {
         let mut errors = Vec::new();
         let quota: Option<u64> = number(&self.quota_mib.read_untracked(), "quota", &mut errors);
         let level = self.log_level.get_untracked();
@@ -86,9 +105,8 @@ impl Form {
             election_millis: number(&self.election.read_untracked(), "election_millis", &mut errors),
             snapshot_count: number(&self.snapshot_count.read_untracked(), "snapshot_count", &mut errors),
             log_level: Some(level).filter(|level| !level.is_empty()),
+            flags: flags(&self.flags.read_untracked(), &mut errors),
         };
-        let wrong = |_| vec![FieldError { field: "cluster".into(), message: "Cluster not found".into() }];
-        let cluster: ClusterId = cluster.parse().map_err(wrong)?;
         if errors.is_empty() {
             errors = settings.validate();
         }
@@ -99,8 +117,24 @@ impl Form {
     }
 }
 
-fn form_view(form: Form, cluster: Memo<String>, plan: RwSignal<Option<PlanView>>) -> AnyView {
-    let t = form.task;
+/// The settings that the cluster's version has, with their values.
+fn reference(version: Version) -> AnyView {
+    let item = |setting: &Setting| {
+        view! { <li><code>{setting.name}</code><span class="muted">{format!(": {}", setting.value.hint(version))}</span></li> }
+            .boxed()
+    };
+    view! {
+        <details>
+            <summary>{format!("Settings of etcd {version}")}</summary>
+            <ul>{etcd_settings::editable(version).into_iter().map(item).collect_view()}</ul>
+        </details>
+    }
+    .boxed()
+}
+
+fn form_view(form: Form, cluster: &ClusterView, plan: RwSignal<Option<PlanView>>) -> AnyView {
+    let (t, id) = (form.task, cluster.id.clone());
+    let reference = running_versions(cluster).first().copied().map(reference);
     let levels = vec![
         option("", "unchanged"),
         option("debug", "debug"),
@@ -114,13 +148,12 @@ fn form_view(form: Form, cluster: Memo<String>, plan: RwSignal<Option<PlanView>>
             class="form wizard"
             on:submit=move |event| {
                 event.prevent_default();
-                ask(t, form.request(&cluster.read_untracked()), plan);
+                ask(t, form.request(id.clone()), plan);
             }
         >
             <section class="panel" aria-label="Settings">
                 <h2>"Settings for all members"</h2>
-                <p class="muted">"Leave a field empty to keep its value. The configuration files are written first. Members \
-                 then restart one at a time, the leader last."</p>
+                <p class="muted">"Leave a field empty to keep its value. Members restart one at a time, the leader last."</p>
                 <div class="form-grid">
                     <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=t.field("quota") hint="Writes stop when the database reaches this size."/>
                     <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=t.field("auto_compaction_hours") hint="0 disables it. Use 0 for Kubernetes, which runs its own compaction."/>
@@ -131,6 +164,11 @@ fn form_view(form: Form, cluster: Memo<String>, plan: RwSignal<Option<PlanView>>
                 </div>
                 <p class="field-error" role="status">{move || none.get()}</p>
             </section>
+            <section class="panel" aria-label="Advanced">
+                <h2>"Advanced"</h2>
+                <TextArea label="Other settings" name="flags" value=form.flags rows=4 error=t.field("flags") placeholder="max-request-bytes=10485760" hint="One name=value per line, as for etcd's flags. An empty value removes the setting."/>
+                {reference}
+            </section>
             {form_end(t)}
         </form>
     }
@@ -140,6 +178,15 @@ fn form_view(form: Form, cluster: Memo<String>, plan: RwSignal<Option<PlanView>>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_settings_are_one_per_line() {
+        let mut errors = Vec::new();
+        let parsed = flags("--feature-gates=LeaseCheckpoint=true\r\n\n cors = \nmax-wals 3\ncors=", &mut errors);
+        let expected = [("feature-gates", "LeaseCheckpoint=true"), ("cors", "")];
+        assert_eq!(parsed, expected.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        assert_eq!(errors.len(), 2);
+    }
 
     #[test]
     fn an_empty_field_is_no_number_and_no_error() {

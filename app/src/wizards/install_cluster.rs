@@ -12,6 +12,7 @@ use crate::{
     pages::page_head,
     rpc,
 };
+pub(super) use choose::marks;
 pub(super) use form::{Form, view};
 use leptos::prelude::*;
 use quorate_domain::host::HostSummary;

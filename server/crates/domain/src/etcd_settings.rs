@@ -5,7 +5,7 @@ mod translate;
 mod value;
 
 pub use translate::{Translation, translate};
-pub use value::Value;
+pub use value::{Value, is_true};
 
 use crate::{config::Settings, version::Version};
 use table::{GATES, SETTINGS};

@@ -7,6 +7,7 @@ mod alarms;
 mod conf;
 mod hosts;
 pub(crate) mod join;
+mod reconfigure;
 #[cfg(test)]
 pub(crate) mod sample;
 mod scene;
@@ -14,6 +15,7 @@ mod scene;
 pub(crate) use alarms::{agreement_step, let_through, only_alarms};
 pub(crate) use conf::{as_existing, endpoints, initial_cluster, set, update_others, write};
 pub(crate) use hosts::{addresses_of, has_address, host_of, only_local};
+pub(crate) use reconfigure::{guarded_restart, write_and_restart};
 pub(crate) use scene::{PlanningContext, Seat, record, ruling};
 
 use crate::{

@@ -71,7 +71,7 @@ impl Value {
 }
 
 /// Whether Go's `strconv.ParseBool` reads the value as true.
-pub(super) fn is_true(value: &str) -> bool {
+pub fn is_true(value: &str) -> bool {
     matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE")
 }
 

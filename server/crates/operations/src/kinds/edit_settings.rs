@@ -3,9 +3,9 @@
 use crate::{
     config::{Change, FileRole, MemberConfig},
     context::Planner,
-    effect::{ClusterUpdate, Run},
+    effect::ClusterUpdate,
     error::PlanError,
-    membership::{self, PlanningContext, Seat},
+    membership::{self, PlanningContext},
     plan::{Lane, Plan, Step},
     steps::Part,
 };
@@ -62,15 +62,25 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
             Ok(config) => changes_for(&seat.name(), config, &params.settings)?,
             Err(_) => changes.clone(),
         };
-        match membership::set(seat, &own, "write_settings", &params.token) {
+        // Only etcd can validate some of the other settings, so they are not written to all members at once.
+        let step = if params.settings.flags.is_empty() {
+            membership::set(seat, &own, "write_settings", &params.token).map(|lane| {
+                let place = lane.as_ref().map(|lane| lane.place.clone());
+                lanes.extend(lane);
+                place.map(|place| membership::restart_step(&target, &down, seat, place, outage))
+            })
+        } else {
+            let name = ("restart", format!("Write the settings and restart {}", seat.name()));
+            membership::write(seat, &own, &params.token).and_then(|files| {
+                files
+                    .map(|(_, files)| membership::write_and_restart(scene, seat, files, name, &params.token))
+                    .transpose()
+            })
+        };
+        match step {
             Ok(None) => {}
-            Ok(Some(lane)) => {
-                if params.settings.flags.is_empty() {
-                    restarts.push(membership::restart_step(&target, &down, seat, lane.place.clone(), outage));
-                    lanes.push(lane);
-                } else {
-                    restarts.push(write_and_restart(scene, seat, lane));
-                }
+            Ok(Some(step)) => {
+                restarts.push(step);
                 plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
                 plan.checks.push(membership::restart_ruling(scene, seat));
             }
@@ -135,24 +145,6 @@ fn changes_for<'s>(
     }
     etcd_settings::check_together(&after).map_err(|why| PlanError::field("flags", format!("{member}: {why}")))?;
     Ok(changes)
-}
-
-/// Only etcd can validate some values. Each member is therefore changed right before its restart, so that a rejected value
-/// reaches one member at most, and the rollback restarts the member with its old files.
-fn write_and_restart(scene: &PlanningContext, seat: &Seat, write: Lane) -> Step {
-    let target = scene.target();
-    let guard = membership::before_restart(&target, seat, membership::restart_is_an_outage(scene, 0));
-    let mut restart = membership::restarted(&target, &scene.down(), seat);
-    restart.insert(0, Run::new(["systemctl", "reset-failed", &seat.layout().unit]).also_ok(1).into());
-    // The last rollback action removes the marker of `undo_unless`.
-    let (restore, unmark) = write.undo.split_at(write.undo.len().saturating_sub(1));
-    let undo = [restore, &guard, &restart, unmark].concat();
-    let mut step = membership::restart_of(seat, write.place, [guard, write.actions, restart].concat());
-    step.title = format!("Write the settings and restart {}", seat.name());
-    if let Some(lane) = step.lanes.first_mut() {
-        (lane.undo, lane.undo_unless) = (undo, write.undo_unless);
-    }
-    step
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use crate::{
     steps::{service, undo_dir},
 };
 use quorate_domain::{
+    etcd_settings,
     plan::{Check, Verdict},
     version::Version,
 };
@@ -101,6 +102,29 @@ impl V2Data {
         self.discard.then(|| ("v2-deprecation", Some("write-only-skip-check".into()))).into_iter().collect()
     }
 
+    /// Disables the v2 API of a member and updates `config`; `None` if it is disabled already. This must happen on all members
+    /// before any cleanup: while the API is enabled, each `/health` request adds a v2 entry to the Raft log.
+    ///
+    /// # Errors
+    /// The host is unreachable, or the configuration cannot be changed.
+    pub fn disable_step(
+        &self,
+        scene: &PlanningContext,
+        seat: &Seat,
+        config: &mut MemberConfig,
+        token: &str,
+    ) -> Result<Option<Step>, String> {
+        if config.get("enable-v2").is_none_or(|enabled| !etcd_settings::is_true(enabled)) {
+            return Ok(None);
+        }
+        // Each temporary state has its own copies of the files, so that rollback restores them in order.
+        let (after, token) = (config.with(&[("enable-v2", None)])?, format!("{token}-v2-api"));
+        let files = after.write(config, &token);
+        *config = after;
+        let name = ("disable_v2", format!("Disable the v2 API on {}", seat.name()));
+        membership::write_and_restart(scene, seat, files, name, &token).map(Some)
+    }
+
     /// Verifies a member that runs 3.5.32 or later with `config`. If its WAL has v2 requests, a restart with `snapshot-count=1`
     /// forces a Raft snapshot, so that they are never replayed. A second restart restores `config`.
     ///
@@ -114,15 +138,14 @@ impl V2Data {
         etcdutl: &str,
         token: &str,
     ) -> Result<Step, String> {
-        let (name, target) = (seat.name(), scene.target());
+        let name = seat.name();
         let [data, wal] = directories(seat, config);
         let accepted = if self.discard { "detected custom content in v2store" } else { "none" };
         let check = ["/bin/sh", "-c", CHECK, "sh", etcdutl, &data, &wal, accepted];
         let token = format!("{token}-v2");
         let marker = format!("{}/in-progress", undo_dir(&token));
         let files = config.with(&[("snapshot-count", Some("1".into()))])?.write(config, &token);
-        let guard = membership::before_restart(&target, seat, membership::restart_is_an_outage(scene, 0));
-        let restart = membership::restarted(&target, &scene.down(), seat);
+        let (guard, restart) = membership::guarded_restart(scene, seat);
         let run = |argv: &[&str]| vec![Action::from(Run::new(argv.iter().copied()))];
         let restore = [files.undo, guard.clone(), restart.clone(), run(&["rm", "-f", &marker])].concat();
         let verify = Effect::Guard {

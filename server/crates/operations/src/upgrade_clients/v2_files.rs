@@ -38,7 +38,7 @@ fn replay(requests: &str) -> V2Store {
     for line in requests.lines() {
         used = true;
         match line.split_once(' ') {
-            Some(("PUT" | "POST", key)) => drop(keys.insert(key)),
+            Some(("PUT" | "POST", key)) => _ = keys.insert(key),
             Some(("DELETE", path)) => {
                 keys.retain(|key| !key.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')));
             }

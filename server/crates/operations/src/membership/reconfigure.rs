@@ -1,0 +1,40 @@
+//! Changes the settings of one member right before its restart, so that a value that etcd rejects reaches no other member.
+
+use super::{PlanningContext, Seat};
+use crate::{
+    effect::{Action, Run},
+    plan::{Lane, Step},
+    steps::{Part, begun, service},
+};
+
+/// The actions that must precede a restart of `seat`, and the restart with its health gate.
+pub(crate) fn guarded_restart(scene: &PlanningContext, seat: &Seat) -> (Vec<Action>, Vec<Action>) {
+    let target = scene.target();
+    let guard = super::before_restart(&target, seat, super::restart_is_an_outage(scene, 0));
+    let reset = Run::new(["systemctl", "reset-failed", &seat.layout().unit]).also_ok(1);
+    (guard, [vec![reset.into()], super::restarted(&target, &scene.down(), seat)].concat())
+}
+
+/// A step that writes `files` and restarts the member. Its rollback restarts the member with the old files.
+///
+/// # Errors
+/// The member's host is not reachable.
+pub(crate) fn write_and_restart(
+    scene: &PlanningContext,
+    seat: &Seat,
+    files: Part,
+    (key, title): (&str, String),
+    token: &str,
+) -> Result<Step, String> {
+    let (guard, restart) = guarded_restart(scene, seat);
+    let (marker, never) = begun(token, key);
+    let lane = Lane {
+        place: seat.place().ok_or("host not reachable")?,
+        unless: None,
+        actions: [guard.clone(), marker.actions, files.actions, restart.clone()].concat(),
+        undo: [files.undo, guard, restart, marker.undo].concat(),
+        undo_unless: Some(never),
+        diagnose: vec![service::journal(&seat.layout().unit)],
+    };
+    Ok(Step::of(format!("{key}_{}", seat.name()), title, vec![lane]))
+}

@@ -1,0 +1,167 @@
+//! A real Patroni with PostgreSQL on this machine, which `make soak` installs, against a cluster in the lab.
+
+use super::PATIENCE;
+use quorate_domain::connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE};
+use quorate_testkit::{app::text, lab::Lab, until::until};
+use serde_json::Value;
+use std::{
+    fs::{self, File},
+    net::TcpListener,
+    os::unix::{
+        fs::{MetadataExt, chown},
+        process::CommandExt,
+    },
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+};
+use tempfile::TempDir;
+
+const NOBODY: u32 = 65534;
+pub(super) const LOGIN: (&str, &str) = ("patroni", "a-password-for-the-test");
+
+/// One primary, and one database session that commits until it is interrupted.
+pub(super) struct Patroni {
+    dir: TempDir,
+    programs: PathBuf,
+    postgres: PathBuf,
+    /// Of the REST API and of PostgreSQL.
+    ports: [u16; 2],
+    agent: Option<Child>,
+    session: Option<Child>,
+}
+
+impl Patroni {
+    /// The directory of the programs from PyPI.
+    pub(super) fn current(lab: &Lab) -> PathBuf {
+        lab.dir().join("cache/patroni/bin")
+    }
+
+    /// The directory of the programs from Debian's package.
+    pub(super) fn debian() -> PathBuf {
+        "/usr/bin".into()
+    }
+
+    pub(super) async fn start(programs: PathBuf, endpoints: &[String], login: Option<(&str, &str)>) -> Self {
+        let versions = fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL, which `make soak` installs");
+        let postgres = versions.flatten().map(|entry| entry.path().join("bin")).find(|bin| bin.join("initdb").exists());
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let mut patroni = Self {
+            dir: tempfile::tempdir().expect("a directory"),
+            programs,
+            postgres: postgres.expect("initdb"),
+            ports: listeners.map(|listener| listener.local_addr().expect("an address").port()),
+            agent: None,
+            session: None,
+        };
+        if is_root() {
+            chown(patroni.dir.path(), Some(NOBODY), Some(NOBODY)).expect("chown");
+        }
+        patroni.launch(endpoints, login);
+        patroni.renews_the_lock().await;
+        patroni.query("create table commits ()");
+        let script = patroni.dir.path().join("session.sql");
+        fs::write(&script, "insert into commits default values \\watch 0.1\n").expect("written");
+        patroni.session =
+            Some(patroni.psql().arg("-f").arg(script).stdout(Stdio::null()).spawn().expect("psql starts"));
+        patroni
+    }
+
+    /// Starts Patroni with the Connect panel's configuration.
+    fn launch(&mut self, endpoints: &[String], login: Option<(&str, &str)>) {
+        let (directory, [api, port]) = (self.dir.path().to_str().expect("UTF-8"), self.ports);
+        let bin = self.postgres.display();
+        let configuration = format!(
+            "scope: pg\nname: pg1\nrestapi: {{listen: '127.0.0.1:{api}', connect_address: '127.0.0.1:{api}'}}\n\
+             bootstrap: {{dcs: {{ttl: 30, loop_wait: 2, retry_timeout: 10}}, initdb: [no-sync, {{auth: trust}}]}}\n\
+             postgresql:\n  listen: 127.0.0.1:{port}\n  connect_address: 127.0.0.1:{port}\n  data_dir: {directory}/data\n  \
+             bin_dir: {bin}\n  pgpass: {directory}/pgpass\n  parameters: {{unix_socket_directories: {directory}}}\n  \
+             authentication: {{superuser: {{username: postgres}}, replication: {{username: replicator}}}}\n{}",
+            Connection { endpoints, directory, login }.patroni()
+        );
+        fs::write(self.dir.path().join("patroni.yml"), configuration).expect("written");
+        let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log");
+        let mut command = self.command(self.programs.join("patroni"));
+        command.arg("patroni.yml").stdout(log.try_clone().expect("a handle")).stderr(log);
+        self.agent = Some(command.spawn().expect("Patroni, which `make soak` installs"));
+    }
+
+    /// The procedure in the manual: in maintenance mode, Patroni restarts without PostgreSQL.
+    pub(super) async fn switch(&mut self, endpoints: &[String], issued: &Value) {
+        self.patronictl("pause");
+        let mut agent = self.agent.take().expect("Patroni runs");
+        run(Command::new("sh").args(["-c", &format!("kill {}", agent.id())]));
+        agent.wait().expect("Patroni ends");
+        for (file, field) in [(CA_FILE, "ca"), (CERTIFICATE_FILE, "certificate"), (KEY_FILE, "key")] {
+            fs::write(self.dir.path().join(file), text(&issued[field])).expect("written");
+        }
+        self.launch(endpoints, Some(LOGIN));
+        self.renews_the_lock().await;
+        self.patronictl("resume");
+        self.assert_undisturbed().await;
+    }
+
+    fn patronictl(&self, action: &str) {
+        run(self.command(self.programs.join("patronictl")).args(["-c", "patroni.yml", action, "--wait"]));
+    }
+
+    /// Waits for two more cycles in which Patroni updated its leader key.
+    async fn renews_the_lock(&self) {
+        let cycles = || self.log().matches("the leader with the lock").count();
+        let wanted = cycles() + 2;
+        until(PATIENCE, "Patroni holds the leader lock", async || cycles() >= wanted).await;
+    }
+
+    pub(super) async fn assert_undisturbed(&mut self) {
+        let before = self.query("select count(*) from commits");
+        self.renews_the_lock().await;
+        assert!(!self.log().to_lowercase().contains("demot"), "the primary was demoted");
+        assert_eq!(self.session.as_mut().expect("a session").try_wait().expect("a status"), None, "the session ended");
+        assert_ne!(self.query("select count(*) from commits"), before, "nothing was committed");
+    }
+
+    fn query(&self, sql: &str) -> String {
+        run(self.psql().args(["-Atc", sql]))
+    }
+
+    fn psql(&self) -> Command {
+        let mut command = self.command(self.postgres.join("psql"));
+        command.args(["-X", "-h", "127.0.0.1", "-p", &self.ports[1].to_string(), "-U", "postgres"]);
+        command
+    }
+
+    /// PostgreSQL refuses to run as root.
+    fn command(&self, program: PathBuf) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(self.dir.path()).stdin(Stdio::null());
+        command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", self.dir.path());
+        if is_root() {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        command
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
+    }
+}
+
+impl Drop for Patroni {
+    fn drop(&mut self) {
+        // The test runner shows it if the test has failed.
+        println!("{}", self.log());
+        for child in [&mut self.agent, &mut self.session].into_iter().flatten() {
+            let _ = child.kill().and_then(|()| child.wait());
+        }
+        let _ = self.command(self.postgres.join("pg_ctl")).args(["stop", "-D", "data", "-m", "immediate"]).output();
+    }
+}
+
+fn is_root() -> bool {
+    fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
+}
+
+fn run(command: &mut Command) -> String {
+    let output = command.output().expect("the program starts");
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
