@@ -1,0 +1,192 @@
+//! Real SMTP, Alertmanager and Prometheus servers, all on loopback. `make soak` installs them.
+
+use super::{BINARY, CHANNELS, alert, enqueue};
+use quorate_core::clock::{Clock, SystemClock};
+use quorate_domain::findings::Severity;
+use quorate_testkit::{
+    app::{App, text},
+    etcd::{EtcdCluster, PATIENCE},
+    pki::Pki,
+    until::{until, until_some},
+};
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+use std::{fs, net::SocketAddr, path::Path, time::Duration};
+use tokio::{
+    net::{TcpSocket, TcpStream},
+    process::{Child, Command},
+};
+
+const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/package/prometheus-rules.yml");
+const SMTP_SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/smtp_server.py");
+/// Longer than the hold time of an alert and than the interval at which Alertmanager gets alerts again.
+const ALERT_DEADLINE: Duration = Duration::from_secs(150);
+
+/// A loopback address that the kernel gives to no other test. A server can bind it with `SO_REUSEADDR`.
+fn reserve() -> (TcpSocket, SocketAddr) {
+    let socket = TcpSocket::new_v4().expect("socket");
+    socket.set_reuseaddr(true).expect("SO_REUSEADDR");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("port");
+    let address = socket.local_addr().expect("address");
+    (socket, address)
+}
+
+async fn serve(command: &mut Command, address: SocketAddr) -> Child {
+    let mut child = command.kill_on_drop(true).spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    until(PATIENCE, "the server listens", async || {
+        assert!(child.try_wait().expect("status").is_none(), "{command:?} exited");
+        TcpStream::connect(address).await.is_ok()
+    })
+    .await;
+    child
+}
+
+/// Null while the server is starting.
+async fn get(url: &str) -> Value {
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let Ok(response) = reqwest::get(url).await else { return Value::Null };
+    response.json().await.unwrap_or_default()
+}
+
+/// A console that watches the cluster `orders`, labeled `env=prod`.
+async fn console(dir: &Path, etcd: &EtcdCluster) -> App {
+    let app = App::start(BINARY, &dir.join("data"), &[]).await;
+    let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url()});
+    app.done(&app.start_operation("adopt_cluster", params).await, PATIENCE).await;
+    let id = until_some(PATIENCE, "the cluster has a leader", async || {
+        let cluster = &app.get("/clusters").await[0];
+        cluster["leader"].is_string().then(|| text(&cluster["id"]))
+    })
+    .await;
+    let (status, _) = app.request(Method::PUT, &format!("/clusters/{id}/labels"), Some(json!(["env=prod"]))).await;
+    assert_eq!(status, StatusCode::OK);
+    app
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
+    let (dir, pki) = (tempfile::tempdir().unwrap(), Pki::new("mail"));
+    let pair = pki.member(&["127.0.0.1"]);
+    fs::write(dir.path().join("smtp.pem"), pair.certificate + &pair.key).unwrap();
+    let app = App::start(BINARY, &dir.path().join("data"), &[]).await;
+    for (mode, scheme) in [("starttls", "smtp"), ("implicit", "smtps"), ("plaintext", "smtp")] {
+        let (_reservation, address) = reserve();
+        let mut python = Command::new("/usr/bin/python3");
+        let _server =
+            serve(python.args([SMTP_SERVER, mode, &address.port().to_string()]).arg(dir.path()), address).await;
+        let mut request = json!({
+            "name": mode, "kind": "smtp", "url": format!("{scheme}://{address}"),
+            "from": "Quorate <quorate@example.net>", "to": ["a@example.net", "b@example.net"],
+        });
+        let path = format!("{CHANNELS}/{}", text(&app.post(CHANNELS, request.clone()).await["id"]));
+        let fixes = if mode == "plaintext" {
+            vec![("STARTTLS", json!({"plaintext": true}))]
+        } else {
+            vec![
+                ("certificate", json!({"ca_certificate": pki.ca_pem(), "user": "quorate", "password": "wrong"})),
+                ("535", json!({"password": "secret"})),
+            ]
+        };
+        for (error, fix) in fixes {
+            let (status, problem) = app.request(Method::POST, &format!("{path}/test"), None).await;
+            assert!(status == StatusCode::BAD_GATEWAY && text(&problem["title"]).contains(error), "{mode}: {problem}");
+            request.as_object_mut().unwrap().extend(fix.as_object().unwrap().clone());
+            let (status, body) = app.request(Method::PUT, &path, Some(request.clone())).await;
+            assert_eq!(status, StatusCode::OK, "{body}");
+        }
+
+        let mut alert = alert(1, Severity::Critical, "env=prod");
+        alert.finding.subject = "dü1\r\nBcc: c@example.net".into();
+        enqueue(app.data_dir(), &[alert], SystemClock.now()).await;
+        let file = dir.path().join(format!("{mode}.json"));
+        let mail = until_some(PATIENCE, mode, async || fs::read(&file).ok()).await;
+        let mail: Value = serde_json::from_slice(&mail).unwrap();
+        assert_eq!(mail["to"], request["to"]);
+        let subject = text(&mail["headers"]["Subject"]).split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(subject, "[CRITICAL] orders: No quorum: dü1 Bcc: c@example.net");
+        assert!(text(&mail["body"]).replace('\r', "").contains("respond.\n.\nÜber <b>"), "{mail}");
+        assert_eq!(app.request(Method::DELETE, &path, None).await.0, StatusCode::NO_CONTENT);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn alertmanager_gets_an_outage_again_after_its_restart_and_then_the_resolution() {
+    let (dir, mut etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await);
+    let app = console(dir.path(), &etcd).await;
+    fs::write(dir.path().join("alertmanager.yml"), "route: {receiver: none}\nreceivers: [{name: none}]\n").unwrap();
+    let (_reservation, address) = reserve();
+    let mut command = Command::new("prometheus-alertmanager");
+    command.current_dir(dir.path()).arg(format!("--web.listen-address={address}"));
+    command.args(["--cluster.listen-address=", "--config.file=alertmanager.yml", "--storage.path=alertmanager"]);
+    let mut server = serve(&mut command, address).await;
+    let request = json!({"name": "am", "kind": "alertmanager", "url": format!("http://{address}/")});
+    let id = text(&app.post(CHANNELS, request).await["id"]);
+    let active = async |matcher: &str| get(&format!("http://{address}/api/v2/alerts?filter={matcher}")).await;
+    app.post(&format!("{CHANNELS}/{id}/test"), json!({})).await;
+    assert!(active("alertname=QuorateTest").await[0].is_object());
+
+    etcd.member_mut(0).kill();
+    let outage = async || Some(active("code=unreachable").await[0].clone()).filter(Value::is_object);
+    let first = until_some(ALERT_DEADLINE, "the outage arrives", &outage).await;
+    let labels = json!({
+        "alertname": "QuorateAlert", "cluster": "orders", "code": "unreachable", "severity": "critical", "label_env": "prod",
+    });
+    assert_eq!(first["labels"], labels);
+
+    server.kill().await.unwrap();
+    let _server = serve(&mut command, address).await;
+    let again = until_some(ALERT_DEADLINE, "the outage arrives again", &outage).await;
+    assert_eq!((&again["fingerprint"], &again["startsAt"]), (&first["fingerprint"], &first["startsAt"]));
+
+    // The deadline is shorter than Alertmanager's own resolve_timeout of five minutes.
+    etcd.member_mut(0).run();
+    until(ALERT_DEADLINE, "the outage resolves", async || active("code=unreachable").await == json!([])).await;
+}
+
+async fn promtool(args: &[&str]) {
+    assert!(Command::new("promtool").args(args).status().await.expect("promtool").success(), "promtool {args:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
+    promtool(&["check", "rules", "--lint-fatal", RULES]).await;
+    promtool(&["test", "rules", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/rules_test.yml")]).await;
+
+    let (dir, mut etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(3).await);
+    let app = console(dir.path(), &etcd).await;
+    assert_eq!(app.get("/prometheus/targets?filter=env=test").await, json!([]));
+    let discovery = json!({
+        "url": app.url("/api/v1/prometheus/targets"), "refresh_interval": "1s", "authorization": {"credentials": app.token()},
+    });
+    let config = json!({
+        "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
+        "rule_files": [RULES],
+        "scrape_configs": [
+            {"job_name": "quorate", "static_configs": [{"targets": [app.url("").replace("http://", "")]}]},
+            {
+                "job_name": "etcd",
+                "http_sd_configs": [discovery],
+                "relabel_configs": [{"action": "labelmap", "regex": "__meta_quorate_label_(.+)"}],
+            },
+        ],
+    });
+    fs::write(dir.path().join("prometheus.yml"), config.to_string()).unwrap();
+    let (_reservation, address) = reserve();
+    let mut command = Command::new("prometheus");
+    command.current_dir(dir.path()).arg(format!("--web.listen-address={address}"));
+    let _server = serve(command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]), address).await;
+    let expect = async |series: usize, query: &str| {
+        let url = format!("http://{address}/api/v1/query?query={query}");
+        let found = async || get(&url).await["data"]["result"].as_array().is_some_and(|all| all.len() == series);
+        until(ALERT_DEADLINE, query, found).await;
+    };
+    expect(3, r#"count by (member) (etcd_server_has_leader{cluster="orders",env="prod"})"#).await;
+
+    // Nothing listens on the reserved port.
+    let (_closed, nowhere) = reserve();
+    app.post(CHANNELS, json!({"name": "dead", "kind": "webhook", "url": format!("http://{nowhere}")})).await;
+    etcd.member_mut(2).kill();
+    expect(1, r#"up{job="etcd"}==0"#).await;
+    expect(1, r#"ALERTS{alertname="QuorateAlert",alertstate="firing",cluster="orders",code="member_down"}"#).await;
+    expect(1, r#"ALERTS{alertname="QuorateChannelFailing",channel="dead"}"#).await;
+}
