@@ -3,7 +3,7 @@
 //! plan follows changes that somebody made with etcdctl. What all kinds that change members share is here; the order of
 //! their steps is theirs.
 
-mod alarms;
+pub(crate) mod alarms;
 mod conf;
 mod hosts;
 pub(crate) mod join;
