@@ -17,6 +17,7 @@ mod lab;
 mod login;
 mod many_hosts;
 mod members;
+mod notifications;
 mod openapi;
 mod requests;
 mod s3;
