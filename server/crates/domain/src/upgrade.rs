@@ -3,6 +3,12 @@
 use crate::{ids::ClusterId, install::BinarySource, version::Version};
 use serde::{Deserialize, Serialize};
 
+/// The oldest release from which the console upgrades.
+pub const OLDEST_UPGRADED: Version = Version::new(3, 4, 0);
+
+/// The release that etcd's upgrade guides require on a line before the upgrade to the next line.
+const GATES: [Version; 2] = [Version::new(3, 5, 32), Version::new(3, 6, 11)];
+
 /// Parameters of `upgrade_cluster` and `downgrade_cluster`. Only `cluster` and `version` are required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -41,5 +47,93 @@ impl UpgradeParams {
             ignore_client_checks: false,
             token: String::new(),
         }
+    }
+}
+
+/// The intermediate releases between two versions, in order. Each stands for itself or a later release of its line.
+///
+/// etcd changes one minor version at a time. A downgrade passes the same gates as the upgrade that it reverses.
+///
+/// # Errors
+/// The console cannot make this change.
+pub fn stops(from: Version, to: Version) -> Result<Vec<Version>, String> {
+    let (low, high) = (from.min(to), from.max(to));
+    if !to.installable() {
+        return Err(format!("The console cannot install etcd {to}; use 3.5 or a later 3.x release"));
+    }
+    if from < OLDEST_UPGRADED || from.major != to.major {
+        return Err(format!("The cluster runs etcd {from}. Upgrade it to 3.4 manually first"));
+    }
+    let gate = |minor| GATES.into_iter().find(|gate| gate.minor == minor).unwrap_or(Version::new(low.major, minor, 0));
+    let mut stops: Vec<Version> = (low.minor..high.minor).map(gate).filter(|gate| *gate > low).collect();
+    if to < from {
+        stops.reverse();
+    }
+    Ok(stops)
+}
+
+/// The releases that the members run after `from`, in order: those of `via` that lie between the two versions, then `to`.
+///
+/// # Errors
+/// `via` is out of order or omits a required release.
+pub fn path(from: Version, via: &[Version], to: Version) -> Result<Vec<Version>, String> {
+    let between = |version: &Version| from.min(to) < *version && *version < from.max(to);
+    let path: Vec<Version> = via.iter().copied().filter(between).chain([to]).collect();
+    let mut current = from;
+    for &next in &path {
+        if next == current || (current < next) != (from < to) {
+            return Err(format!("List each release once, in order from {from} to {to}"));
+        }
+        if let Some(stop) = stops(current, next)?.first() {
+            let (major, minor) = stop.line();
+            return Err(format!(
+                "The path from {current} to {next} must include {stop} or a later {major}.{minor} release"
+            ));
+        }
+        current = next;
+    }
+    Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn versions(text: &str) -> Vec<Version> {
+        text.split_whitespace().map(|version| version.parse().expect("a version")).collect()
+    }
+
+    #[test]
+    fn every_line_is_left_through_its_gate() {
+        for (ends, expected) in [
+            ("3.5.16 3.5.36", ""),
+            ("3.4.23 3.5.16", ""),
+            ("3.5.32 3.6.17", ""),
+            ("3.5.31 3.6.0", "3.5.32"),
+            ("3.6.5 3.7.4", "3.6.11"),
+            ("3.5.36 3.7.4", "3.6.11"),
+            ("3.4.23 3.7.4", "3.5.32 3.6.11"),
+            ("3.6.17 3.8.0", "3.7.0"),
+            ("3.7.4 3.6.17", ""),
+            ("3.7.4 3.5.16", "3.6.11 3.5.32"),
+        ] {
+            let pair = versions(ends);
+            assert_eq!(stops(pair[0], pair[1]), Ok(versions(expected)), "{ends}");
+        }
+        for ends in ["3.3.27 3.5.36", "3.5.36 3.4.45", "3.7.4 4.0.0"] {
+            let pair = versions(ends);
+            assert!(stops(pair[0], pair[1]).is_err(), "{ends}");
+        }
+    }
+
+    #[test]
+    fn a_given_path_is_checked_and_passed_releases_are_dropped() {
+        let (from, to) = (Version::new(3, 5, 33), Version::new(3, 7, 4));
+        assert_eq!(path(from, &versions("3.5.32 3.6.17"), to), Ok(versions("3.6.17 3.7.4")));
+        assert_eq!(path(to, &versions("3.6.17"), from), Ok(versions("3.6.17 3.5.33")));
+        for via in ["", "3.6.10"] {
+            assert!(path(from, &versions(via), to).expect_err(via).contains("must include 3.6.11"));
+        }
+        assert!(path(from, &versions("3.6.17 3.6.14"), to).expect_err("out of order").contains("in order"));
     }
 }

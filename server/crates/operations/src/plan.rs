@@ -32,12 +32,16 @@ pub struct Lane {
     /// Run after a failure of this lane, for its output only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub diagnose: Vec<Run>,
+    /// A failure of this lane runs `undo` before the operation pauses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rolls_back: bool,
 }
 
 impl Lane {
     /// `part` at `place`, whatever holds there.
     pub fn at(place: Place, part: Part) -> Self {
-        Self { place, unless: None, actions: part.actions, undo: part.undo, undo_unless: None, diagnose: Vec::new() }
+        let Part { actions, undo } = part;
+        Self { place, unless: None, actions, undo, undo_unless: None, diagnose: Vec::new(), rolls_back: false }
     }
 }
 
@@ -159,6 +163,7 @@ pub(crate) mod tests {
                     undo: vec![],
                     undo_unless: None,
                     diagnose: vec![],
+                    rolls_back: false,
                 }],
                 skippable: false,
                 waits: None,

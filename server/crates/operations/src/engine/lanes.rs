@@ -61,11 +61,19 @@ impl Engine {
         let results = join_all(lanes.iter().map(|lane| {
             let work = pick(lane);
             async move {
-                let result = executor.run(of_task, &lane.place, work).await;
-                if result.as_ref().is_err_and(|error| !matches!(error, OperationError::Cancelled)) {
-                    executor.diagnose(of_task, &lane.place, &lane.diagnose).await;
+                let error = match executor.run(of_task, &lane.place, work).await {
+                    Err(error) if !matches!(error, OperationError::Cancelled) => error,
+                    result => return result,
+                };
+                executor.diagnose(of_task, &lane.place, &lane.diagnose).await;
+                if !lane.rolls_back || !work.undoes.is_empty() {
+                    return Err(error);
                 }
-                result
+                let outcome = match executor.run(of_task, &lane.place, Work::back(lane)).await {
+                    Ok(()) => "The step was rolled back".to_owned(),
+                    Err(error) => format!("The step could not be rolled back: {error}"),
+                };
+                Err(OperationError::Verify(format!("{error}. {outcome}")))
             }
         }))
         .await;

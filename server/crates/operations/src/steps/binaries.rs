@@ -32,7 +32,7 @@ impl Release {
         format!("{HOST_DIR}/releases")
     }
 
-    fn archive(&self) -> String {
+    pub(super) fn archive(&self) -> String {
         format!("{}/{}.tar.gz", Self::dir(), self.version.archive_stem(self.arch))
     }
 

@@ -24,6 +24,9 @@ const APT_GET: [&str; 10] = [
     "-o",
     "Dpkg::Use-Pty=0",
 ];
+const APT_INSTALL: [&str; 5] =
+    ["-o", "Dpkg::Options::=--force-confold", "--no-install-recommends", "--no-remove", "install"];
+const DNF_INSTALL: [&str; 4] = ["dnf", "--assumeyes", "--setopt=install_weak_deps=False", "install"];
 /// None of the packages `$@` is there, whole or in part; what a removal leaves is only configuration.
 const GONE: &str = "! dpkg-query --show --showformat '${db:Status-Status}\\n' \"$@\" 2>/dev/null \
                     | grep -qvx -e not-installed -e config-files";
@@ -43,9 +46,45 @@ pub fn install(packages: &Packages, wanted: Version, etcd: &EtcdFacts, token: &s
         part = part.then(aside(etcd, token)).then(brought(packages.manager, &missing));
     }
     if !loose.is_empty() {
-        part = part.then(held(packages.manager, &loose));
+        part = part.then(held(packages.manager, &names(&loose).collect::<Vec<_>>()));
     }
     part
+}
+
+/// Holds the installed packages, so that an automatic upgrade does not overwrite binaries that came from an archive.
+pub fn hold(packages: &Packages) -> Part {
+    let loose = packages.packages.iter().filter(|package| package.installed.is_some() && !package.held);
+    let names: Vec<String> = loose.map(|package| package.name.clone()).collect();
+    if names.is_empty() || !packages.can_hold { Part::default() } else { held(packages.manager, &names) }
+}
+
+/// Downloads packages into `dir` without installing them.
+pub fn download(manager: PackageManager, pins: &[Pinned], dir: &str) -> Run {
+    let chdir = format!("--chdir={dir}");
+    let words: &[&str] = match manager {
+        PackageManager::Apt => &["env", &chdir, "apt-get", "--quiet", "download"],
+        PackageManager::Dnf => &["dnf", "--disableplugin=versionlock", "download", "--destdir", dir],
+    };
+    run(words, pins.iter().map(|pin| pinned(manager, pin))).within(INSTALL_SECONDS).as_job()
+}
+
+/// Replaces installed packages with another version, and renews their holds. The packages' scripts can restart etcd.
+pub fn replace(manager: PackageManager, pins: &[Pinned]) -> Vec<Action> {
+    let names: Vec<String> = pins.iter().filter(|pin| pin.held).map(|pin| pin.name.clone()).collect();
+    let Part { actions: hold, undo: release } = if names.is_empty() { Part::default() } else { held(manager, &names) };
+    let (prepare, words) = match manager {
+        PackageManager::Apt => (vec![mended()], [&APT_GET[..], &["--allow-downgrades"], &APT_INSTALL].concat()),
+        PackageManager::Dnf => (Vec::new(), DNF_INSTALL.to_vec()),
+    };
+    let install = run(&words, pins.iter().map(|pin| pinned(manager, pin))).within(INSTALL_SECONDS).as_job();
+    [release, prepare, vec![install.into()], hold].concat()
+}
+
+fn pinned(manager: PackageManager, pin: &Pinned) -> String {
+    match manager {
+        PackageManager::Apt => format!("{}={}", pin.name, pin.version),
+        PackageManager::Dnf => format!("{}-{}", pin.name, pin.version),
+    }
 }
 
 /// Keeps what the packages write over, and masks the unit; the console's own takes the place of the mask later.
@@ -75,28 +114,25 @@ fn run(words: &[&str], more: impl IntoIterator<Item = String>) -> Run {
 }
 
 fn brought(manager: PackageManager, pins: &[&Pinned]) -> Part {
+    let versions = pins.iter().map(|pin| pinned(manager, pin));
     match manager {
         PackageManager::Apt => {
             let words = |more: &[&'static str]| [APT_GET.as_slice(), more].concat();
-            let pinned = pins.iter().map(|pin| format!("{}={}", pin.name, pin.version));
             let remove = run(&words(&["remove"]), names(pins)).within(REMOVE_SECONDS);
             // apt-get fails for packages that no list names any more.
             let gone = Condition::succeeds(run(&["/bin/sh", "-c", GONE, "sh"], names(pins)).argv);
-            let options =
-                ["-o", "Dpkg::Options::=--force-confold", "--no-install-recommends", "--no-remove", "install"];
             Part {
                 actions: vec![
                     mended(),
                     // A list that is not to be had does not matter when the package is.
                     run(&words(&["update"]), []).within(300).also_ok(100).as_job().into(),
-                    run(&words(&options), pinned).within(INSTALL_SECONDS).as_job().into(),
+                    run(&words(&APT_INSTALL), versions).within(INSTALL_SECONDS).as_job().into(),
                 ],
                 undo: vec![mended(), Action::from(remove).unless(gone)],
             }
         }
         PackageManager::Dnf => {
-            let pinned = pins.iter().map(|pin| format!("{}-{}", pin.name, pin.version));
-            let install = run(&["dnf", "--assumeyes", "--setopt=install_weak_deps=False", "install"], pinned);
+            let install = run(&DNF_INSTALL, versions);
             let remove = ["dnf", "--assumeyes", "--setopt=clean_requirements_on_remove=False", "remove"];
             Part {
                 actions: vec![install.within(INSTALL_SECONDS).as_job().into()],
@@ -113,12 +149,12 @@ fn mended() -> Action {
 }
 
 /// Holds packages at their version; undo lets them go.
-fn held(manager: PackageManager, pins: &[&Pinned]) -> Part {
+fn held(manager: PackageManager, names: &[String]) -> Part {
     let (hold, release): (&[&str], &[&str]) = match manager {
         PackageManager::Apt => (&["apt-mark", "hold"], &["apt-mark", "unhold"]),
         PackageManager::Dnf => (&["dnf", "versionlock", "add"], &["dnf", "versionlock", "delete"]),
     };
-    let all = |words: &[&str]| run(words, names(pins)).within(120);
+    let all = |words: &[&str]| run(words, names.to_vec()).within(120);
     // apt-mark's 100: it knows no such package any more. Should the hold stay for another reason, removing fails and says so.
     Part { actions: vec![all(hold).into()], undo: vec![all(release).also_ok(100).into()] }
 }

@@ -1,0 +1,66 @@
+//! The versions that a member reports, its feature gates, and etcd's downgrade API.
+
+use crate::{client::MemberClient, error::EtcdError, http};
+use etcd_client::DowngradeOptions;
+use quorate_domain::version::Version;
+use serde_json::Value;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
+
+/// The response of `/version`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Versions {
+    /// The release that the member runs.
+    pub server: Version,
+    /// The protocol version of the cluster; `None` until the first leader has set it.
+    pub cluster: Option<Version>,
+    /// The schema of the member's database; `None` before etcd 3.6, and while the member cannot detect it.
+    pub storage: Option<Version>,
+}
+
+impl MemberClient {
+    /// The member's versions. Needs neither a login nor quorum.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn versions(&self, deadline: Duration) -> Result<Versions, EtcdError> {
+        let body = timeout(deadline, http::get(self.endpoint(), "/version")).await;
+        let body = body.unwrap_or(Err(EtcdError::Deadline { deadline }))?;
+        let json: Value = serde_json::from_str(&body).unwrap_or_default();
+        let field = |name: &str| json[name].as_str()?.parse::<Version>().ok();
+        let server = field("etcdserver").ok_or_else(|| EtcdError::Malformed("/version names no release".into()))?;
+        Ok(Versions { server, cluster: field("etcdcluster"), storage: field("storage") })
+    }
+
+    /// Whether each feature gate is enabled. Empty before etcd 3.6.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn feature_gates(&self, deadline: Duration) -> Result<BTreeMap<String, bool>, EtcdError> {
+        let metrics = self.metrics(deadline).await?;
+        let gates = metrics.lines().filter_map(|line| {
+            let (name, rest) = line.strip_prefix("etcd_server_feature_enabled{name=\"")?.split_once('"')?;
+            Some((name.to_owned(), rest.ends_with(" 1")))
+        });
+        Ok(gates.collect())
+    }
+
+    /// Enables a downgrade to the line of `to`, or cancels a downgrade if `to` is `None`.
+    ///
+    /// # Errors
+    /// [`EtcdError`]. A downgrade that is already enabled or cancelled is not an error.
+    pub async fn set_downgrade(&self, to: Option<Version>, deadline: Duration) -> Result<(), EtcdError> {
+        let (options, done) = match to {
+            Some(to) => (DowngradeOptions::Enable(format!("{}.{}", to.major, to.minor)), "downgrade job in progress"),
+            None => (DowngradeOptions::Cancel, "no inflight downgrade job"),
+        };
+        let request = self.call(deadline, async move |etcd| {
+            etcd.maintenance_client().downgrade(options).await?;
+            Ok(())
+        });
+        match request.await {
+            Err(EtcdError::Refused { message, .. }) if message.contains(done) => Ok(()),
+            result => result,
+        }
+    }
+}

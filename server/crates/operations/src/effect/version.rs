@@ -1,0 +1,74 @@
+//! What an upgrade or a downgrade observes about versions.
+
+use super::{ClusterTarget, Condition};
+use quorate_domain::version::Version;
+use serde::{Deserialize, Serialize};
+
+/// A state that members report at `/version` or `/metrics`. Members are given by name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VersionState {
+    /// A member runs a release.
+    Runs {
+        /// The member.
+        member: String,
+        /// The release.
+        version: Version,
+    },
+    /// Every member reports a cluster version.
+    Cluster {
+        /// Any release of that line.
+        version: Version,
+        /// The members have also migrated their databases to that line.
+        storage: bool,
+    },
+    /// A member can return to an older line, because etcd has not raised the cluster version and is not about to.
+    Reversible {
+        /// The member.
+        member: String,
+        /// The older release.
+        to: Version,
+    },
+    /// A member's feature gates have these values.
+    Gates {
+        /// The member.
+        member: String,
+        /// Names and values.
+        gates: Vec<(String, bool)>,
+    },
+}
+
+impl VersionState {
+    /// This state in `cluster`.
+    pub fn of(self, cluster: &ClusterTarget) -> Condition {
+        Condition::Version { cluster: cluster.clone(), state: self }
+    }
+
+    /// One line for the review page.
+    pub fn summary(&self) -> String {
+        match self {
+            Self::Runs { member, version } => format!("{member} runs etcd {version}"),
+            Self::Cluster { version, storage } => {
+                let storage = if *storage { " and storage version" } else { "" };
+                format!("every member reports cluster version{storage} {}", line_name(*version))
+            }
+            Self::Reversible { member, to } => {
+                format!("a member still runs etcd {}, or {member} has not started", line_name(*to))
+            }
+            Self::Gates { member, gates } => {
+                let gates: Vec<String> = gates.iter().map(|(name, enabled)| format!("{name}={enabled}")).collect();
+                format!("{member} reports the feature gates {}", gates.join(", "))
+            }
+        }
+    }
+}
+
+/// `3.5` for 3.5.16.
+pub(crate) fn line_name(version: Version) -> String {
+    format!("{}.{}", version.major, version.minor)
+}
+
+/// The etcdctl arguments of [`super::Effect::Downgrade`].
+pub(crate) fn downgrade_command(to: Option<Version>) -> String {
+    to.map_or_else(|| "downgrade cancel".into(), |to| format!("downgrade enable {}", line_name(to)))
+}

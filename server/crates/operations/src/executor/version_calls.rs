@@ -1,0 +1,137 @@
+//! Observes versions and calls etcd's downgrade API.
+
+use super::StepExecutor;
+use crate::{
+    effect::{ClusterTarget, Place, VersionState, downgrade_command, line_name},
+    error::OperationError,
+};
+use futures::future::join_all;
+use quorate_domain::version::Version;
+use quorate_etcd::{MemberClient, Versions};
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(5);
+/// The first line that has a storage version.
+const WITH_STORAGE_VERSION: (u16, u16) = (3, 6);
+
+impl StepExecutor {
+    /// Whether `state` holds; the inner error says why not.
+    ///
+    /// # Errors
+    /// `MemberDown` if the state is about one member, which does not respond.
+    pub(super) async fn version_is(
+        &self,
+        cluster: &ClusterTarget,
+        state: &VersionState,
+    ) -> Result<Result<(), String>, OperationError> {
+        let all = || join_all(cluster.members.iter().map(|member| self.versions(cluster, &member.name)));
+        Ok(match state {
+            VersionState::Runs { member, version } => {
+                let running = self.versions(cluster, member).await.map_err(OperationError::MemberDown)?.server;
+                if running == *version { Ok(()) } else { Err(format!("{member} runs etcd {running}")) }
+            }
+            VersionState::Cluster { version, storage } => {
+                cluster.members.iter().zip(all().await).try_for_each(|(member, reported)| {
+                    on_line(reported?, *version, *storage).map_err(|why| format!("{} reports {why}", member.name))
+                })
+            }
+            VersionState::Reversible { member, to } => {
+                let reported = all().await;
+                let started = cluster.members.iter().zip(&reported).any(|(m, own)| m.name == *member && own.is_ok());
+                reversible(&reported.into_iter().flatten().collect::<Vec<_>>(), started, *to)
+            }
+            VersionState::Gates { member, gates } => {
+                let client = self.client_of(cluster, member).await.map_err(OperationError::MemberDown)?;
+                let reported = client.feature_gates(DEADLINE).await;
+                let reported = reported.map_err(|error| OperationError::MemberDown(format!("{member}: {error}")))?;
+                let wrong = gates.iter().find(|(name, enabled)| reported.get(name) != Some(enabled));
+                wrong.map_or(Ok(()), |(name, enabled)| Err(format!("{member} does not report {name}={enabled}")))
+            }
+        })
+    }
+
+    /// Enables or cancels a downgrade through the leader.
+    pub(super) async fn set_downgrade(
+        &self,
+        place: &Place,
+        cluster: &ClusterTarget,
+        to: Option<Version>,
+    ) -> Result<(), OperationError> {
+        self.say(place, format!("$ etcdctl {}", downgrade_command(to)));
+        let seen = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
+        let client = self.planner.leader_client(cluster, &seen).await.map_err(OperationError::MemberDown)?;
+        let request = async {
+            // Once the cluster version is lowered, etcd rejects the same request as an invalid target.
+            match to {
+                Some(to) if on_line(client.versions(DEADLINE).await?, to, false).is_ok() => Ok(()),
+                _ => client.set_downgrade(to, DEADLINE).await,
+            }
+        };
+        request.await.map_err(|error| match error.passes() {
+            true => OperationError::MemberDown(error.to_string()),
+            false => OperationError::Verify(error.to_string()),
+        })
+    }
+
+    async fn versions(&self, cluster: &ClusterTarget, member: &str) -> Result<Versions, String> {
+        let client = self.client_of(cluster, member).await?;
+        client.versions(DEADLINE).await.map_err(|error| format!("{member}: {error}"))
+    }
+
+    async fn client_of(&self, cluster: &ClusterTarget, name: &str) -> Result<MemberClient, String> {
+        let member = cluster.members.iter().find(|member| member.name == name);
+        let member = member.ok_or_else(|| format!("{name} is not a member of {}", cluster.name))?;
+        self.planner.client(cluster, member).await.map_err(|why| format!("{name}: {why}"))
+    }
+}
+
+fn on_line(reported: Versions, wanted: Version, storage: bool) -> Result<(), String> {
+    let check = |what: &str, found: Option<Version>| match found {
+        Some(found) if found.line() == wanted.line() => Ok(()),
+        Some(found) => Err(format!("{what} version {}", line_name(found))),
+        None => Err(format!("no {what} version")),
+    };
+    check("cluster", reported.cluster)?;
+    if storage && reported.server.line() >= WITH_STORAGE_VERSION { check("storage", reported.storage) } else { Ok(()) }
+}
+
+/// The leader raises the cluster version within seconds after the last member has started on the new line.
+fn reversible(responding: &[Versions], started: bool, to: Version) -> Result<(), String> {
+    if let Some(raised) = responding.iter().filter_map(|member| member.cluster).find(|v| v.line() > to.line()) {
+        return Err(format!("the cluster version is {}", line_name(raised)));
+    }
+    if started && responding.iter().all(|member| member.server.line() > to.line()) {
+        return Err(format!("no member runs etcd {} any more", line_name(to)));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OLD: Version = Version::new(3, 5, 36);
+    const NEW: Version = Version::new(3, 6, 17);
+
+    fn member(server: Version, cluster: Version) -> Versions {
+        Versions { server, cluster: Some(cluster), storage: None }
+    }
+
+    #[test]
+    fn an_upgrade_is_reversible_until_the_last_member_has_started() {
+        let (old, new) = (member(OLD, OLD), member(NEW, OLD));
+        assert_eq!(reversible(&[new, new, old], true, OLD), Ok(()));
+        assert_eq!(reversible(&[new, new], false, OLD), Ok(()), "the last member did not start");
+        assert_eq!(reversible(&[], false, OLD), Ok(()), "the only member did not start");
+        assert!(reversible(&[new, new, new], true, OLD).is_err());
+        assert!(reversible(&[member(NEW, NEW), new], false, OLD).is_err(), "it started and exited later");
+    }
+
+    #[test]
+    fn a_downgrade_waits_for_the_storage_version_of_members_that_have_one() {
+        let migrating = Versions { storage: Some(NEW), ..member(NEW, OLD) };
+        assert_eq!(on_line(migrating, OLD, true), Err("storage version 3.6".into()));
+        assert_eq!(on_line(migrating, OLD, false), Ok(()));
+        assert_eq!(on_line(member(OLD, OLD), OLD, true), Ok(()));
+    }
+}

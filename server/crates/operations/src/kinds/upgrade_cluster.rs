@@ -1,0 +1,121 @@
+//! Upgrades and downgrades. Both stage every release of the path first, then restart one member at a time on each release.
+
+mod nodes;
+mod releases;
+mod steps;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use crate::{
+    context::Planner,
+    error::PlanError,
+    membership::{self, PlanningContext},
+    plan::Plan,
+    upgrade_clients::{self, V2Data},
+};
+use nodes::Node;
+use quorate_domain::{
+    install::{BinarySource, check_download_url},
+    operation::OperationKind,
+    plan::{Check, Verdict},
+    upgrade::{self, UpgradeParams},
+    version::Version,
+};
+use releases::Releases;
+
+/// Plans `upgrade_cluster` or `downgrade_cluster`.
+pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: UpgradeParams) -> Result<Plan, PlanError> {
+    if params.download_url.is_empty() {
+        params.download_url = planner.inventory.download_url();
+    } else {
+        check_download_url(&params.download_url).map_err(|why| PlanError::field("download_url", why))?;
+    }
+    if params.source == Some(BinarySource::Installed) {
+        return Err(PlanError::field("source", "Use download, push or package"));
+    }
+    super::token(planner, &mut params.token)?;
+    let scene = PlanningContext::look(planner, &params.cluster).await?;
+    let nodes = match nodes::inspect(planner, &scene).await {
+        Ok(nodes) => nodes,
+        Err(failed) => {
+            let mut plan = empty_plan(kind, &scene, &params)?;
+            plan.checks.extend(failed);
+            return Ok(plan);
+        }
+    };
+    let from = starting_version(kind, &nodes, params.version).map_err(|why| PlanError::field("version", why))?;
+    let releases = releases::find(&nodes, from, &mut params).await?;
+    let (path, overridden) = (releases.path.as_slice(), params.ignore_client_checks);
+    let (patroni, v2, storage) = tokio::join!(
+        upgrade_clients::patroni_checks(planner, &scene, path, overridden),
+        upgrade_clients::v2_data(planner, &scene, path, overridden),
+        planner.inventory.backup_storage_problem(),
+    );
+    let mut plan = compose(kind, &scene, &nodes, (from, &releases), &v2, &params)?;
+    plan.checks.extend(patroni);
+    plan.checks.extend(storage.map(|problem| {
+        let advice = "The first step takes a snapshot. Fix the storage on the Backups page";
+        Check::new("backup_storage", "", Verdict::Fail, problem, advice)
+    }));
+    Ok(plan)
+}
+
+/// The running version that is furthest from the target. Versions are mixed after an operation that was finished manually.
+fn starting_version(kind: OperationKind, nodes: &[Node], target: Version) -> Result<Version, String> {
+    let up = kind == OperationKind::UpgradeCluster;
+    if let Some(node) = nodes.iter().find(|node| if up { node.running > target } else { node.running < target }) {
+        let (choice, other) = if up { ("a later", "downgrade") } else { ("an earlier", "upgrade") };
+        let name = node.seat.name();
+        return Err(format!("{name} runs etcd {}. Choose {choice} version, or {other} the cluster", node.running));
+    }
+    let running = nodes.iter().map(|node| node.running).filter(|running| *running != target);
+    let from = if up { running.min() } else { running.max() };
+    let from = from.ok_or_else(|| format!("All members already run etcd {target}"))?;
+    upgrade::stops(from, target).map(|_| from)
+}
+
+fn empty_plan(kind: OperationKind, scene: &PlanningContext, params: &UpgradeParams) -> Result<Plan, PlanError> {
+    let verb = if kind == OperationKind::UpgradeCluster { "upgrade" } else { "downgrade" };
+    let mut plan =
+        super::done(kind, scene, format!("{}: {verb} to etcd {}", scene.record.name, params.version), params)?;
+    // That check tells the user to upgrade.
+    plan.checks.retain(|check| check.name != "version");
+    Ok(plan)
+}
+
+fn compose(
+    kind: OperationKind,
+    scene: &PlanningContext,
+    nodes: &[Node],
+    (from, releases): (Version, &Releases),
+    v2: &V2Data,
+    params: &UpgradeParams,
+) -> Result<Plan, PlanError> {
+    let mut plan = empty_plan(kind, scene, params)?;
+    let path: Vec<String> = [from].iter().chain(&releases.path).map(Version::to_string).collect();
+    plan.checks.push(Check::new("path", "", Verdict::Pass, path.join(" → "), ""));
+    let marks: Vec<&str> = params.version.marks().iter().map(|mark| mark.text).collect();
+    if !marks.is_empty() {
+        let (subject, advice) = (format!("etcd {}", params.version), "Prefer the newest release of a supported line");
+        plan.checks.push(Check::new("known_issues", subject, Verdict::Warn, marks.join(". "), advice));
+    }
+    plan.checks.extend(releases.checks.iter().chain(&v2.checks).cloned());
+    plan.warnings.extend(releases.warnings.iter().cloned());
+    if from < Version::OLDEST_MANAGED && scene.record.access.is_some() {
+        plan.warnings.push(
+            "If authentication is enabled, do not add users or change passwords during the upgrade: etcd 3.5 writes \
+             these changes in a format that 3.4 cannot read."
+                .into(),
+        );
+    }
+    for node in nodes {
+        plan.checks.push(membership::restart_ruling(scene, node.seat));
+        plan.checks.extend(node.checks(releases.path.len()));
+        plan.hosts.extend(node.seat.host.as_ref().map(|host| host.id.clone()));
+    }
+    plan.notes.push("A member that fails on a release gets its previous binaries and settings back.".into());
+    steps::add(&mut plan, scene, nodes, releases, v2, &params.token);
+    plan.confirm = membership::restart_is_an_outage(scene, 0).then(|| scene.record.name.clone());
+    plan.expected_seconds = u32::try_from(releases.path.len() * (8 + 3 * nodes.len())).unwrap_or(u32::MAX);
+    Ok(plan)
+}

@@ -1,0 +1,170 @@
+//! Chooses the source of the binaries and the releases of the path, and verifies that the hosts can get them.
+
+use super::nodes::Node;
+use crate::{
+    error::PlanError,
+    provision::{Blueprint, Resolved, Survey, Surveyed, resolve},
+    steps::{Part, staging::Stage},
+};
+use futures::future::join_all;
+use quorate_domain::{
+    host::USUAL_DATA_DIR,
+    install::{BinarySource, InstallParams},
+    packages::{PackageManager, Packages, Pinned, shared_releases},
+    plan::{Check, Verdict},
+    upgrade::{self, UpgradeParams},
+    version::{Arch, Version},
+};
+use quorate_remote::releases::newest_held;
+use std::collections::BTreeMap;
+
+/// The releases that the members run one after another.
+pub(super) struct Releases {
+    /// Ends with the target.
+    pub path: Vec<Version>,
+    pub source: BinarySource,
+    /// Empty for packages.
+    pub archives: BTreeMap<Version, Resolved>,
+    pub checks: Vec<Check>,
+    pub warnings: Vec<String>,
+}
+
+/// Finds the releases, and completes `via` and `source` in `params`.
+///
+/// # Errors
+/// The given `via` is not a valid path.
+pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut UpgradeParams) -> Result<Releases, PlanError> {
+    let to = params.version;
+    let stops = upgrade::stops(from, to).map_err(|why| PlanError::field("version", why))?;
+    let offers: Vec<Option<Packages>> = nodes.iter().map(offered).collect();
+    let packaged = shared_releases(offers.iter().map(Option::as_ref));
+    let packaged_stop = |stop: &Version| packaged.iter().copied().find(|v| v.line() == stop.line() && v >= stop);
+    let packaged_via: Option<Vec<Version>> = stops.iter().map(packaged_stop).collect();
+    let source = params.source.clone().unwrap_or(match packaged_via {
+        Some(_) if packaged.contains(&to) => BinarySource::Package,
+        _ => BinarySource::Download,
+    });
+    let via = match (params.via.take(), packaged_via) {
+        (Some(via), _) => via,
+        (None, Some(via)) if source == BinarySource::Package => via,
+        (None, _) => {
+            let arch = nodes.iter().find_map(|node| node.facts.arch).unwrap_or(Arch::Amd64);
+            join_all(stops.iter().map(|&stop| archived_stop(&params.download_url, stop, arch))).await
+        }
+    };
+    let path = upgrade::path(from, &via, to).map_err(|why| PlanError::field("via", why))?;
+    let mut releases = match source {
+        BinarySource::Package => packages(nodes, &path),
+        _ => archives(nodes, &path, source, &params.download_url).await,
+    };
+    if params.source.is_none() && releases.source == BinarySource::Download && !releases.available() {
+        let pushed = archives(nodes, &path, BinarySource::Push, &params.download_url).await;
+        if pushed.available() {
+            releases = pushed;
+        }
+    }
+    params.via = Some(path.into_iter().filter(|version| *version != to).collect());
+    params.source = Some(releases.source.clone());
+    Ok(releases)
+}
+
+/// The newest release that the source has for a stop. If the console cannot tell, the newest known release: the hosts may
+/// reach a source that the console does not.
+async fn archived_stop(base_url: &str, stop: Version, arch: Arch) -> Version {
+    let candidates: Vec<Version> = stop.line_releases().into_iter().filter(|version| *version >= stop).collect();
+    newest_held(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(stop)
+}
+
+/// The packages that a member's repositories offer, without those that are only installed.
+fn offered(node: &Node) -> Option<Packages> {
+    let mut packages = node.facts.packages.clone()?;
+    packages.packages.iter_mut().for_each(|package| package.installed = None);
+    Some(packages)
+}
+
+/// The offered packages of a release.
+pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec<Pinned>)> {
+    let packages = offered(node)?;
+    Some((packages.manager, packages.of(version)?))
+}
+
+fn packages(nodes: &[Node], path: &[Version]) -> Releases {
+    let check = |node: &Node| {
+        let missing = path.iter().find(|&&version| pins(node, version).is_none());
+        let (verdict, answer, advice) = match (&node.facts.packages, missing) {
+            (None, _) => {
+                let answer = format!("{} does not belong to a package", node.config.binary);
+                (Verdict::Fail, answer, "Use the source download or push".to_owned())
+            }
+            (Some(Packages { manager, .. }), Some(missing)) => {
+                let advice = format!("Run {} on the host, or use the source download or push", manager.refresh());
+                (Verdict::Fail, format!("{} does not offer etcd {missing}", manager.name()), advice)
+            }
+            (Some(Packages { manager, .. }), None) => {
+                (Verdict::Pass, format!("available from {}", manager.name()), String::new())
+            }
+        };
+        Check::new("release", node.seat.name(), verdict, answer, advice)
+    };
+    Releases {
+        path: path.to_vec(),
+        source: BinarySource::Package,
+        archives: BTreeMap::new(),
+        checks: nodes.iter().map(check).collect(),
+        warnings: vec!["The packages are installed last, which can restart each member once more.".into()],
+    }
+}
+
+async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, base_url: &str) -> Releases {
+    let mut survey = Survey::default();
+    survey.hosts.extend(nodes.iter().map(|node| Surveyed {
+        connection: node.seat.connection.clone(),
+        facts: Ok(node.facts.clone()),
+        blueprint: Blueprint::standard(USUAL_DATA_DIR),
+        ownership: BTreeMap::new(),
+    }));
+    let install = |&version: &Version| InstallParams {
+        version,
+        source: source.clone(),
+        download_url: base_url.into(),
+        ..InstallParams::new("", Vec::new())
+    };
+    let installs: Vec<InstallParams> = path.iter().map(install).collect();
+    let resolved = join_all(installs.iter().map(|install| resolve(install, &survey))).await;
+    let mut checks: Vec<Check> = resolved.iter().flat_map(|found| found.checks.clone()).collect();
+    let mut warnings: Vec<String> = resolved.iter().flat_map(|found| found.warnings.clone()).collect();
+    warnings.dedup();
+    for node in nodes {
+        let (name, binary) = (node.seat.name(), &node.config.binary);
+        if node.facts.arch.is_none() || !node.facts.tar {
+            let advice = "An archive requires an x86_64 or aarch64 host with tar and gzip";
+            checks.push(Check::new("release", &name, Verdict::Fail, "cannot unpack an archive on this host", advice));
+        }
+        if let Some(packages) = &node.facts.packages {
+            let advice = match packages.can_hold {
+                true => "The console holds the package. Do not upgrade or reinstall it: that would replace etcd",
+                false => {
+                    "Exclude the package from upgrades, for example with dnf versionlock: an upgrade would replace etcd"
+                }
+            };
+            let answer = format!("{binary} belongs to a package and is replaced with the binary from an archive");
+            checks.push(Check::new("package", &name, Verdict::Warn, answer, advice));
+        }
+    }
+    Releases { path: path.to_vec(), source, archives: path.iter().copied().zip(resolved).collect(), checks, warnings }
+}
+
+impl Releases {
+    fn available(&self) -> bool {
+        self.checks.iter().all(|check| check.verdict != Verdict::Fail)
+    }
+
+    /// The actions that stage a release on a member's host. `None` if it is unavailable, which a check reports.
+    pub fn stage(&self, node: &Node, stage: &Stage, version: Version) -> Option<Part> {
+        if self.source == BinarySource::Package {
+            return pins(node, version).map(|(manager, pins)| stage.packages(manager, &pins, version));
+        }
+        let release = self.archives.get(&version)?.of(node.facts.arch?)?;
+        Some(stage.archive(release, self.source == BinarySource::Push))
+    }
+}

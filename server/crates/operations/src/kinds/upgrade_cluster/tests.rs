@@ -1,0 +1,101 @@
+use super::*;
+use crate::{effect::Effect, membership::sample, provision::Resolved, runbook};
+use quorate_domain::{fixtures, host::HostFacts, install::InstallParams, version::Arch, wide::Wide};
+
+fn versions(text: &str) -> Vec<Version> {
+    text.split(' ').map(|version| version.parse().expect("a version")).collect()
+}
+
+fn nodes<'a>(scene: &'a PlanningContext, running: &str) -> Vec<Node<'a>> {
+    let nodes = scene.seats.iter().zip(versions(running).into_iter().cycle()).map(|(seat, running)| Node {
+        seat,
+        place: seat.place().expect("a host"),
+        config: seat.config.as_ref().expect("a configuration"),
+        running,
+        facts: HostFacts { arch: Some(Arch::Amd64), bin_free: Wide(1 << 30), ..fixtures::host_facts() },
+    });
+    nodes.collect()
+}
+
+fn plan_of(kind: OperationKind, scene: &PlanningContext, running: &str, path: &str) -> Plan {
+    let (nodes, path) = (nodes(scene, running), versions(path));
+    let to = *path.last().expect("a target");
+    let archive = |&version: &Version| {
+        let params = InstallParams { version, download_url: "http://mirror".into(), ..InstallParams::new("", vec![]) };
+        (version, Resolved::of_archive(&params, Arch::Amd64, "ab"))
+    };
+    let archives = path.iter().map(archive).collect();
+    let releases = Releases { path, source: BinarySource::Download, archives, checks: vec![], warnings: vec![] };
+    let params = UpgradeParams { token: "tok".into(), ..UpgradeParams::new(scene.record.id.clone(), to) };
+    let from = starting_version(kind, &nodes, to).expect("a valid target");
+    compose(kind, scene, &nodes, (from, &releases), &V2Data::default(), &params).expect("a plan")
+}
+
+/// Three members go from 3.6 to 3.7.
+pub(crate) fn sample_plan() -> Plan {
+    plan_of(OperationKind::UpgradeCluster, &sample::scene(3, &[]), "3.6.17", "3.7.4")
+}
+
+/// Three members go from 3.7 to 3.6.
+pub(crate) fn downgrade_plan() -> Plan {
+    plan_of(OperationKind::DowngradeCluster, &sample::scene(3, &[]), "3.7.4", "3.6.17")
+}
+
+fn keys(plan: &Plan) -> String {
+    plan.steps.iter().map(|step| step.key.as_str()).collect::<Vec<_>>().join(" ")
+}
+
+fn point_of_no_return(plan: &Plan) -> &str {
+    &plan.steps[plan.point_of_no_return.expect("a point of no return") as usize].key
+}
+
+#[test]
+fn everything_is_staged_first_and_the_expected_leader_is_last_on_each_release() {
+    let plan = plan_of(OperationKind::UpgradeCluster, &sample::scene(3, &[]), "3.5.16", "3.5.36 3.6.17 3.7.4");
+    assert!(plan.startable(), "{:?}", plan.checks);
+    let expected = "snapshot keep stage_3.5.36 stage_3.6.17 stage_3.7.4 \
+        upgrade_lab2_3.5.36 upgrade_lab3_3.5.36 upgrade_lab1_3.5.36 \
+        cluster_version check_v2_lab1 check_v2_lab3 check_v2_lab2 \
+        upgrade_lab1_3.6.17 upgrade_lab3_3.6.17 upgrade_lab2_3.6.17 cluster_version_3.6 \
+        upgrade_lab2_3.7.4 upgrade_lab3_3.7.4 upgrade_lab1_3.7.4 cluster_version_3.7 verify record clean_up";
+    assert_eq!(keys(&plan), expected);
+    assert_eq!(point_of_no_return(&plan), "cluster_version_3.6");
+    let script = runbook::render(&plan);
+    let syntax = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&syntax, &script).expect("written");
+    assert!(std::process::Command::new("bash").arg("-n").arg(syntax.path()).status().expect("bash").success());
+}
+
+#[test]
+fn a_downgrade_is_enabled_first_and_can_be_rolled_back_until_the_clean_up() {
+    let plan = downgrade_plan();
+    let expected = "snapshot keep stage_3.6.17 enable_downgrade_3.6 downgrade_lab2_3.6.17 downgrade_lab3_3.6.17 \
+        downgrade_lab1_3.6.17 complete_downgrade_3.6 verify record clean_up";
+    assert_eq!(keys(&plan), expected);
+    assert_eq!(point_of_no_return(&plan), "clean_up");
+    let patch = plan_of(OperationKind::DowngradeCluster, &sample::scene(3, &[]), "3.5.36", "3.5.33");
+    assert!(!patch.effects().any(|effect| matches!(effect, Effect::Downgrade { .. })));
+}
+
+#[test]
+fn members_that_already_run_a_release_are_not_restarted() {
+    let plan = plan_of(OperationKind::UpgradeCluster, &sample::scene(3, &[]), "3.6.17 3.7.4 3.7.4", "3.7.4");
+    assert!(keys(&plan).contains("cluster_version upgrade_lab1_3.7.4 cluster_version_3.7"), "{}", keys(&plan));
+}
+
+#[test]
+fn a_target_in_the_wrong_direction_is_an_error() {
+    let scene = sample::scene(3, &[]);
+    let nodes = nodes(&scene, "3.6.17");
+    let error = |kind, to: &str| starting_version(kind, &nodes, versions(to)[0]).expect_err(to);
+    assert!(error(OperationKind::UpgradeCluster, "3.5.36").contains("downgrade the cluster"));
+    assert!(error(OperationKind::DowngradeCluster, "3.7.4").contains("upgrade the cluster"));
+    assert!(error(OperationKind::UpgradeCluster, "3.6.17").contains("already"));
+    assert!(error(OperationKind::DowngradeCluster, "3.4.45").contains("cannot install"));
+}
+
+#[test]
+fn a_small_cluster_needs_its_outage_confirmed() {
+    let plan = plan_of(OperationKind::UpgradeCluster, &sample::scene(1, &[]), "3.5.16", "3.5.36");
+    assert!(plan.startable() && plan.confirm.as_deref() == Some("demo"), "{:?}", plan.checks);
+}

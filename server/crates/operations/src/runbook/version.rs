@@ -1,0 +1,74 @@
+//! Upgrades and downgrades in a runbook. etcdctl does not show the cluster version or the feature gates, so curl reads them.
+
+use super::{action_script, condition_script, etcdctl::ctl};
+use crate::{
+    effect::{ClusterTarget, MemberTarget, VersionState, downgrade_command, line_name},
+    plan::{Lane, Login, Plan},
+    shell::word,
+};
+use quorate_domain::version::Version;
+
+/// Exits 0 if `state` holds.
+pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> String {
+    let get = |member: &MemberTarget, path: &str| curl(login, &format!("{}{path}", member.client_url));
+    let named = |name: &str, path: &str| {
+        let member = cluster.members.iter().find(|member| member.name == name);
+        member.map_or_else(|| "false".into(), |member| get(member, path))
+    };
+    let prints = |command: String, pattern: String| format!("{command} | grep -E {} >/dev/null", word(&pattern));
+    match state {
+        VersionState::Runs { member, version } => {
+            prints(named(member, "/version"), format!(r#""etcdserver":"{version}""#))
+        }
+        VersionState::Cluster { version, storage } => {
+            let line = line_name(*version);
+            let storage = if *storage { format!(r#"(}}|,"storage":"{line}.0")"#) } else { String::new() };
+            let each = cluster.members.iter();
+            let each = each.map(|m| prints(get(m, "/version"), format!(r#""etcdcluster":"{line}.0"{storage}"#)));
+            each.collect::<Vec<_>>().join(" && ")
+        }
+        VersionState::Reversible { member, to } => {
+            let old = format!(r#""etcdserver":"{}\."#, line_name(*to));
+            let each = cluster.members.iter().map(|m| prints(get(m, "/version"), old.clone()));
+            format!("{} || ! {} >/dev/null", each.collect::<Vec<_>>().join(" || "), named(member, "/version"))
+        }
+        VersionState::Gates { member, gates } => {
+            let each = gates.iter().map(|(name, enabled)| {
+                let metric = format!(r#"^etcd_server_feature_enabled.name="{name}".* {}$"#, u8::from(*enabled));
+                prints(named(member, "/metrics"), metric)
+            });
+            each.collect::<Vec<_>>().join(" && ")
+        }
+    }
+}
+
+/// Enables or cancels a downgrade. The wait that follows decides: etcdctl fails if the change is already made, and lacks
+/// the command in 3.5.
+pub fn downgrade(login: &Login, cluster: &ClusterTarget, to: Option<Version>) -> String {
+    let (endpoints, command) = (cluster.endpoints(), downgrade_command(to));
+    let words: Vec<&str> = ["--endpoints", endpoints.as_str()].into_iter().chain(command.split(' ')).collect();
+    format!("{} || true", ctl(login, &words))
+}
+
+/// Wraps the script of a lane so that a failure runs the lane's rollback.
+pub fn rolling_back(plan: &Plan, login: &Login, lane: &Lane, body: &str) -> String {
+    let untouched = lane.undo_unless.as_ref().map_or_else(|| "false".into(), |c| condition_script(login, c));
+    let undo: String = lane.undo.iter().map(|action| action_script(&plan.logins, login, action)).collect();
+    format!(
+        "(\nroll_back() {{\nif {untouched}; then return; fi\nstep 'Roll back the failed step'\n{undo}}}\n\
+         trap '[ $? = 0 ] || roll_back' EXIT\n{body})\n"
+    )
+}
+
+/// Uses the same certificate files as etcdctl.
+fn curl(login: &Login, url: &str) -> String {
+    let sudo = if login.sudo { "sudo -n -- " } else { "" };
+    let tls = "${ETCDCTL_CACERT:+--cacert '$ETCDCTL_CACERT'} \
+               ${ETCDCTL_CERT:+--cert '$ETCDCTL_CERT' --key '$ETCDCTL_KEY'}";
+    format!(
+        "on {} {} \"{sudo}curl -fs --noproxy '*' --max-time 5 {tls} \"{} </dev/null",
+        word(&login.destination),
+        login.port,
+        word(&word(url))
+    )
+}
