@@ -53,6 +53,7 @@ mod tls_operations;
 mod trust;
 mod undo;
 mod unit;
+mod upgrade;
 mod upgrade_clients;
 mod urls;
 

@@ -10,6 +10,7 @@ mod pki;
 mod snapshot;
 mod space;
 mod ssh_key;
+mod version;
 
 pub use auth::AuthCall;
 pub use cluster_update::ClusterUpdate;
@@ -22,6 +23,8 @@ pub use pki::{Issuer, PkiWork};
 pub use snapshot::{SnapshotRef, SnapshotWork};
 pub use space::SpaceCall;
 pub use ssh_key::{SshKeyWork, WhichKey};
+pub use version::VersionState;
+pub(crate) use version::{downgrade_command, line_name};
 
 use quorate_domain::{
     HostId, SecretId,
@@ -292,6 +295,13 @@ pub enum Effect {
         /// The change.
         call: AuthCall,
     },
+    /// A request to etcd's downgrade API.
+    Downgrade {
+        /// The cluster.
+        cluster: ClusterTarget,
+        /// Enables a downgrade to the line of this release. `None` cancels or completes a downgrade.
+        to: Option<Version>,
+    },
     /// Snapshots are taken, and brought where they are restored.
     Snapshot(SnapshotWork),
     /// The console's own SSH key is changed for another.
@@ -414,6 +424,13 @@ pub enum Condition {
         peer: bool,
         /// Path of the certificate.
         path: String,
+    },
+    /// Members report a version or feature gates.
+    Version {
+        /// The cluster.
+        cluster: ClusterTarget,
+        /// The expected report.
+        state: VersionState,
     },
     /// The others keep quorum while this member is down.
     CanStop {

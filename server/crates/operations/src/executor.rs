@@ -30,6 +30,7 @@ mod printed;
 mod served;
 mod snapshot_calls;
 mod space_calls;
+mod version_calls;
 
 /// Takes lines of output as they come: host name, text, and the progress that the line reports.
 pub type OutputSink = Arc<dyn Fn(&str, String, Option<Counted>) + Send + Sync>;
@@ -224,6 +225,7 @@ impl StepExecutor {
             Effect::Keys { cluster, call } => self.keys_call(place, cluster, call).await,
             Effect::Auth { cluster, call } => self.auth_call(place, cluster, call).await,
             Effect::Space { cluster, call } => self.space_call(place, cluster, call).await,
+            Effect::Downgrade { cluster, to } => self.set_downgrade(place, cluster, *to).await,
             Effect::Snapshot(work) => self.snapshot_work(place, work).await,
             Effect::Pki(work) => self.pki_work(place, work).await,
             Effect::SshKey(work) => {
@@ -321,6 +323,7 @@ impl StepExecutor {
                 return self.serves(place, (cluster, member, *peer), path).await;
             }
             Condition::Leads { cluster, member } => return Ok(self.leads(cluster, member).await),
+            Condition::Version { cluster, state } => return self.version_is(cluster, state).await,
             Condition::CanStop { cluster, member } => return Ok(self.can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {
                 return Ok(self.content_is(cluster, member, content, *revision).await);

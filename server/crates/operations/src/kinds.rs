@@ -31,6 +31,7 @@ pub mod shrink_cluster;
 mod tls;
 pub mod uninstall_cluster;
 pub mod update_member_urls;
+pub mod upgrade_cluster;
 
 use crate::{context::Planner, error::PlanError, membership::PlanningContext, plan::Plan};
 use futures::future::BoxFuture;
@@ -51,6 +52,7 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::CopyKeys(params) => Box::pin(copy_keys::plan(planner, params)),
         P::Defragment(params) => Box::pin(defragment::plan(planner, params)),
         P::DeleteKeys(params) => Box::pin(delete_keys::plan(planner, params)),
+        P::DowngradeCluster(params) => Box::pin(upgrade_cluster::plan(planner, OperationKind::DowngradeCluster, params)),
         P::EditSettings(params) => Box::pin(edit_settings::plan(planner, params)),
         P::EnableTls(params) => Box::pin(enable_tls::plan(planner, params)),
         P::FinishRemoval(params) => Box::pin(finish_removal::plan(planner, params)),
@@ -75,6 +77,7 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::ShrinkCluster(params) => Box::pin(shrink_cluster::plan(planner, params)),
         P::UninstallCluster(params) => Box::pin(uninstall_cluster::plan(planner, params)),
         P::UpdateMemberUrls(params) => Box::pin(update_member_urls::plan(planner, params)),
+        P::UpgradeCluster(params) => Box::pin(upgrade_cluster::plan(planner, OperationKind::UpgradeCluster, params)),
     }
 }
 
@@ -83,7 +86,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
     use OperationKind as K;
     match kind {
         // A restart needs a typed confirmation if no voter can take over.
-        K::AddMember | K::Defragment | K::ReclaimSpace | K::EditSettings | K::EnableTls | K::RollingRestart | K::RotateCa | K::UpdateMemberUrls => {
+        K::AddMember | K::Defragment | K::ReclaimSpace | K::EditSettings | K::EnableTls | K::RollingRestart | K::RotateCa | K::UpdateMemberUrls | K::UpgradeCluster | K::DowngradeCluster => {
             if plan.confirm.is_some() { Gap::Seconds(10) } else { Gap::HANDOVER }
         }
         // These wait for a user to open the cluster.

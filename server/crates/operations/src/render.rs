@@ -1,7 +1,7 @@
 //! A plan as a person reads it. Invariant: made from the same data that the executor runs, nothing is added or hidden.
 
 use crate::{
-    effect::{Action, AuthCall, Condition, Effect, Place, SnapshotWork},
+    effect::{Action, AuthCall, Condition, Effect, Place, SnapshotWork, downgrade_command},
     plan::{Lane, Plan, Step},
     runbook, shell,
 };
@@ -103,6 +103,7 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         }
         Effect::Auth { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Space { call, .. } => EffectView::Etcd { call: call.summary() },
+        Effect::Downgrade { to, .. } => EffectView::Etcd { call: downgrade_command(*to) },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::SshKey(work) => EffectView::Record { what: work.words(&host) },
         Effect::Pki(work) if matches!(lane.place, Place::Host { .. }) => {
@@ -188,6 +189,7 @@ pub fn condition_words(condition: &Condition) -> String {
             format!("{} serves {path} to {}", member.name, if *peer { "peers" } else { "clients" })
         }
         Condition::Leads { member, .. } => format!("{} is the leader", member.name),
+        Condition::Version { state, .. } => state.summary(),
         Condition::CanStop { member, .. } => format!("the other members keep quorum while {} is down", member.name),
     }
 }

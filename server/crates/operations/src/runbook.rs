@@ -22,6 +22,7 @@ mod members;
 mod pki;
 mod snapshots;
 mod space;
+mod version;
 
 pub use left::left;
 
@@ -133,6 +134,9 @@ fn lane_script(plan: &Plan, lane: &Lane) -> String {
     for action in &lane.actions {
         body.push_str(&action_script(&plan.logins, login, action));
     }
+    if lane.rolls_back {
+        body = version::rolling_back(plan, login, lane, &body);
+    }
     match &lane.unless {
         Some(condition) if !body.is_empty() => {
             format!("if ! {{ {}; }}; then\n{body}fi\n", condition_script(login, condition))
@@ -206,6 +210,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Keys { cluster, call } => by_hand(cluster, call),
         Effect::Auth { cluster, call } => auth::call(login, cluster, call),
         Effect::Space { cluster, call } => space::call(login, cluster, call),
+        Effect::Downgrade { cluster, to } => version::downgrade(login, cluster, *to),
         Effect::Snapshot(work) => snapshots::work(logins, login, work),
         Effect::Pki(work) => pki::script(work, Some(login)),
         Effect::SshKey(work) => by_console(*work, &login.destination),
@@ -283,6 +288,7 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
             format!("{} </dev/null", remote_words(login, &["sh", "-c", script, "sh", url, path]))
         }
         Condition::Leads { member, .. } => members::leads(login, member),
+        Condition::Version { cluster, state } => version::state(login, cluster, state),
         Condition::CanStop { cluster, member } => members::healthy(login, cluster, |m| m.name != member.name),
         Condition::CaughtUp { cluster, member, entries } => members::caught_up(login, cluster, member, *entries),
     }

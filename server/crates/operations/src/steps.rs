@@ -10,6 +10,7 @@ pub mod rescue;
 pub mod restore;
 pub mod retire;
 pub mod service;
+pub mod staging;
 
 use crate::effect::{Action, Condition, Run};
 

@@ -9,6 +9,7 @@ use crate::{
 use quorate_domain::{
     ClusterId, HostId, SecretId,
     cluster::{ClusterMemberRecord, ClusterRecord, Reach},
+    version::Version,
     wide::Wide,
 };
 use sqlx::sqlite::SqliteRow;
@@ -195,6 +196,16 @@ impl Tx {
             sqlx::query("UPDATE clusters SET quota = coalesce(?, quota), token = coalesce(?, token) WHERE id = ?");
         let query = query.bind(quota.map(|quota| quota.to_string())).bind(token).bind(id.as_str());
         self.change(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
+    }
+
+    /// Sets the etcd version.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn set_cluster_version(&mut self, id: &ClusterId, version: Version) -> Result<()> {
+        let query = sqlx::query("UPDATE clusters SET version = ? WHERE id = ?");
+        let query = query.bind(version.to_string()).bind(id.as_str());
+        self.change(query, "changing a cluster's version", || StoreError::not_found("cluster", id)).await
     }
 
     /// Sets the connection mode, and the credentials unless they are `None`.

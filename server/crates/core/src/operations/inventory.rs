@@ -147,7 +147,7 @@ impl Inventory for ConsoleInventory {
     }
 
     async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
-        let ClusterUpdate { members, quota, token, scheme, access } = update;
+        let ClusterUpdate { members, quota, token, scheme, access, version } = update;
         let (store, live) = (&self.0.store, self.0.live().map_err(words)?);
         let current = async || {
             store.cluster(id).await.map_err(words)?.ok_or_else(|| format!("Cluster {id} is not in the inventory"))
@@ -159,6 +159,9 @@ impl Inventory for ConsoleInventory {
         }
         tx.update_cluster(id, *quota, token.as_deref()).await.map_err(words)?;
         tx.set_cluster_tls(id, *scheme, access.as_ref()).await.map_err(words)?;
+        if let Some(version) = version {
+            tx.set_cluster_version(id, *version).await.map_err(words)?;
+        }
         if token.is_some() {
             // A new token means restored data, which the key index would notice only at its next reconnection.
             self.0.keys.forget(id);

@@ -106,12 +106,14 @@ enum Needed {
 fn needs(kind: OperationKind) -> Option<(Access, Needed)> {
     use {Access::*, Needed::*, OperationKind as K};
     Some(match kind {
-        K::EditSettings
+        K::DowngradeCluster
+        | K::EditSettings
         | K::EnableTls
         | K::RenewCertificates
         | K::RestoreInPlace
         | K::ReturnFromRestore
-        | K::RotateCa => (Configuration, All),
+        | K::RotateCa
+        | K::UpgradeCluster => (Configuration, All),
         K::AddMember | K::ReplaceMember => (Configuration, One("You must update initial-cluster on some members")),
         K::RepairCorruption | K::RepairDrift | K::UpdateMemberUrls => (Configuration, One("Not available for some members")),
         K::RescueCluster => (Configuration, One("Some members are left out, and you must stop them")),
@@ -137,7 +139,7 @@ fn needs(kind: OperationKind) -> Option<(Access, Needed)> {
 fn version(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
     use OperationKind as K;
     let changes_members = needs(kind).is_some() || matches!(kind, K::MoveLeader | K::PromoteMember);
-    if record.version >= Version::OLDEST_MANAGED || !changes_members || matches!(kind, K::RepairCorruption | K::UninstallCluster) {
+    if record.version >= Version::OLDEST_MANAGED || !changes_members || matches!(kind, K::RepairCorruption | K::UninstallCluster | K::UpgradeCluster) {
         return None;
     }
     refused(format!("The cluster runs etcd {}", record.version), "Upgrade etcd to 3.5 or later")

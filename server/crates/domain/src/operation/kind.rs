@@ -19,6 +19,7 @@ use crate::{
     space::{CompactParams, DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams},
     ssh_key::RotateSshKeyParams,
     tls::{RenewParams, TlsParams},
+    upgrade::UpgradeParams,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -122,6 +123,7 @@ kinds! {
     CopyKeys(CopyKeysParams) = "copy_keys", "Copy keys", KEYS;
     Defragment(DefragmentParams) = "defragment", "Defragment", GUARDED;
     DeleteKeys(DeleteKeysParams) = "delete_keys", "Delete keys", KEYS;
+    DowngradeCluster(UpgradeParams) = "downgrade_cluster", "Downgrade etcd", DANGEROUS;
     EditSettings(SettingsParams) = "edit_settings", "Change settings", DANGEROUS;
     EnableTls(TlsParams) = "enable_tls", "Enable TLS", DANGEROUS;
     FinishRemoval(FinishRemovalParams) = "finish_removal", "Finish a removal", DANGEROUS;
@@ -146,6 +148,7 @@ kinds! {
     ShrinkCluster(ShrinkParams) = "shrink_cluster", "Shrink a cluster", DANGEROUS;
     UninstallCluster(UninstallParams) = "uninstall_cluster", "Uninstall a cluster", Traits { version: 2, ..DANGEROUS };
     UpdateMemberUrls(UpdateUrlsParams) = "update_member_urls", "Change the URLs of a member", DANGEROUS;
+    UpgradeCluster(UpgradeParams) = "upgrade_cluster", "Upgrade etcd", DANGEROUS;
 }
 
 impl OperationKind {
@@ -189,6 +192,7 @@ impl OperationParams {
             | Self::CopyKeys(_)
             | Self::Defragment(_)
             | Self::DeleteKeys(_)
+            | Self::DowngradeCluster(_)
             | Self::EditSettings(_)
             | Self::EnableTls(_)
             | Self::FinishRemoval(_)
@@ -207,7 +211,8 @@ impl OperationParams {
             | Self::SetAuthentication(_)
             | Self::ShrinkCluster(_)
             | Self::UninstallCluster(_)
-            | Self::UpdateMemberUrls(_) => (Vec::new(), None),
+            | Self::UpdateMemberUrls(_)
+            | Self::UpgradeCluster(_) => (Vec::new(), None),
         };
         References { hosts, snapshot }
     }

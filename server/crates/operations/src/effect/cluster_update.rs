@@ -4,6 +4,7 @@ use super::{Action, Effect};
 use quorate_domain::{
     SecretId,
     cluster::{ClusterMemberRecord, Scheme},
+    version::Version,
     wide::Wide,
 };
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,9 @@ pub struct ClusterUpdate {
     /// The console's credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<SecretId>,
+    /// The etcd version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<Version>,
 }
 
 impl ClusterUpdate {
@@ -44,6 +48,11 @@ impl ClusterUpdate {
         Effect::UpdateCluster(Self { token: Some(token.to_owned()), ..Self::default() }).into()
     }
 
+    /// Replaces the etcd version.
+    pub fn version(version: Version) -> Action {
+        Effect::UpdateCluster(Self { version: Some(version), ..Self::default() }).into()
+    }
+
     /// One line for the review page and the runbook.
     pub fn summary(&self) -> String {
         let names =
@@ -54,6 +63,7 @@ impl ClusterUpdate {
             self.token.as_ref().map(|token| format!("token {token}")),
             self.scheme.map(|scheme| if scheme == Scheme::Https { "TLS on" } else { "TLS off" }.to_owned()),
             self.access.as_ref().map(|access| format!("credentials {access}")),
+            self.version.map(|version| format!("etcd {version}")),
         ];
         format!("update the inventory: {}", changes.into_iter().flatten().collect::<Vec<_>>().join("; "))
     }

@@ -279,6 +279,8 @@ fn plans() -> Vec<Plan> {
         shrink_cluster::tests::sample_plan(),
         uninstall_cluster::tests::sample_plan(),
         update_member_urls::tests::sample_plan(),
+        crate::kinds::upgrade_cluster::tests::sample_plan(),
+        crate::kinds::upgrade_cluster::tests::downgrade_plan(),
     ];
     let sampled: BTreeSet<&str> = plans.iter().map(|plan| plan.kind.as_str()).collect();
     let all = quorate_domain::operation::OperationKind::ALL;

@@ -115,6 +115,7 @@ fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
     let done = lane.actions.iter().filter_map(|action| match &action.effect {
         Effect::Member { cluster, .. }
         | Effect::Canary { cluster, .. }
+        | Effect::Downgrade { cluster, .. }
         | Effect::ClearAlarms { cluster, .. }
         | Effect::Space { cluster, .. }
         | Effect::Snapshot(SnapshotWork::Save { cluster, .. }) => Some(cluster),
@@ -132,6 +133,7 @@ fn looked_at(condition: &Condition) -> Option<&ClusterTarget> {
         | Condition::ContentIs { cluster, .. }
         | Condition::NoQuorum { cluster, .. }
         | Condition::Leads { cluster, .. }
+        | Condition::Version { cluster, .. }
         | Condition::CanStop { cluster, .. } => Some(cluster),
     }
 }
