@@ -26,7 +26,7 @@ variants:
   data-link    the data directory is a symbolic link
   data-mount   the data directory is a mount point
   secure-path  sudo's PATH lacks /usr/local/bin
-  v3.X.Y       this etcd release instead of $VERSION; not with the debian layout
+  v3.X.Y       this etcd release instead of $VERSION; the debian layout has only 3.4.23
   login        authentication is enabled; $CLIENT/password has the password of root
 END
   exit 2
