@@ -3,7 +3,7 @@
 mod v2;
 mod v2_files;
 
-pub(crate) use v2::v2_data;
+pub(crate) use v2::{V2Data, v2_data};
 
 use crate::{context::Planner, membership::PlanningContext};
 use quorate_domain::{

@@ -86,7 +86,7 @@ async fn soak_three_members_with_the_v2_api_and_an_empty_directory_are_upgraded(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_value_that_etcd_rejects_reaches_one_member_and_is_rolled_back() {
+async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
     let cluster = Cluster::adopted("rpm", 3, 3).await;
     let (app, lab) = (&cluster.site.app, &cluster.site.lab);
     let changed = async || {
@@ -99,7 +99,8 @@ async fn soak_a_value_that_etcd_rejects_reaches_one_member_and_is_rolled_back() 
     let params = with_flags(&cluster, json!({"cipher-suites": "NO_SUCH_CIPHER", "auth-token": "no-such-provider"}));
     let operation = app.start_operation("edit_settings", params).await;
     let paused = app.rest(&operation, PATIENCE).await;
-    assert_eq!((text(&paused["summary"]["state"]).as_str(), changed().await), ("stuck", 1), "{}", paused["summary"]);
+    assert_eq!((text(&paused["summary"]["state"]).as_str(), changed().await), ("stuck", 0), "{}", paused["summary"]);
+    cluster.healthy(3).await;
 
     app.post(&format!("/operations/{operation}/undo"), json!({})).await;
     let ended = app.rest(&operation, PATIENCE).await;

@@ -15,7 +15,7 @@ pub(crate) fn guarded_restart(scene: &PlanningContext, seat: &Seat) -> (Vec<Acti
     (guard, [vec![reset.into()], super::restarted(&target, &scene.down(), seat)].concat())
 }
 
-/// A step that writes `files` and restarts the member. Its rollback restarts the member with the old files.
+/// A step that writes `files` and restarts the member. Its rollback, which also follows a failure, restarts it with the old files.
 ///
 /// # Errors
 /// The member's host is not reachable.
@@ -33,6 +33,7 @@ pub(crate) fn write_and_restart(
         unless: None,
         actions: [guard.clone(), marker.actions, files.actions, restart.clone()].concat(),
         undo: [files.undo, guard, restart, marker.undo].concat(),
+        rolls_back: true,
         undo_unless: Some(never),
         diagnose: vec![service::journal(&seat.layout().unit)],
     };

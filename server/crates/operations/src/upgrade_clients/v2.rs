@@ -162,6 +162,7 @@ impl V2Data {
             unless: Some(Condition::succeeds(settled.into_iter().chain(check))),
             actions: [guard, mark, files.actions, restart, restore.clone(), vec![verify.into()]].concat(),
             undo: restore,
+            rolls_back: true,
             undo_unless: Some(Condition::absent(&marker)),
             diagnose: vec![Run::new(check), service::journal(&config.unit)],
         };
