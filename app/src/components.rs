@@ -12,6 +12,7 @@ pub(crate) mod empty;
 pub(crate) mod enrolment;
 pub(crate) mod facts;
 pub(crate) mod field;
+pub(crate) mod findings;
 pub(crate) mod form;
 pub(crate) mod host_choice;
 pub(crate) mod host_tasks;

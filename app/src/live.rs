@@ -356,6 +356,7 @@ impl Live {
             | LiveMessage::SnapshotGone { .. }
             | LiveMessage::HostChanged { .. }
             | LiveMessage::HostSweep { .. }
+            | LiveMessage::Findings
             | LiveMessage::ConsoleBackups => {}
         }
         // What came while there was no stream (a hidden tab, a restart) is in no later message: pages read again then, but

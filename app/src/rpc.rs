@@ -8,6 +8,7 @@ pub(crate) mod approvals;
 pub(crate) mod audit;
 pub(crate) mod clusters;
 pub(crate) mod console;
+pub(crate) mod findings;
 pub(crate) mod fleet;
 pub(crate) mod hosts;
 pub(crate) mod keys;

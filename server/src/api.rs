@@ -16,6 +16,7 @@ mod discovery;
 mod defrag_schedule;
 mod drills;
 mod etcd_users;
+mod findings;
 mod fleet;
 mod history;
 mod host_cas;
@@ -116,6 +117,10 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(consistency::check_cluster_consistency))
         .routes(routes!(fleet::get_cluster_trend))
         .routes(routes!(history::get_cluster_metrics))
+        .routes(routes!(findings::list_findings))
+        .routes(routes!(findings::list_cluster_findings))
+        .routes(routes!(findings::get_finding_settings, findings::set_finding_settings))
+        .routes(routes!(findings::list_alerts))
         .routes(routes!(fleet::set_cluster_labels))
         .routes(routes!(fleet::set_cluster_maintenance, fleet::end_cluster_maintenance))
         .routes(routes!(fleet::list_filters, fleet::save_filter, fleet::delete_filter))

@@ -336,6 +336,7 @@ fn scope_of(message: &LiveMessage) -> Scope {
         | LiveMessage::HostSweep { .. }
         | LiveMessage::SnapshotGone { .. }
         | LiveMessage::ConsoleBackups
+        | LiveMessage::Findings
         | LiveMessage::Hello { .. }
         | LiveMessage::Goodbye { .. } => None,
     };
@@ -359,6 +360,7 @@ fn action_of(message: &LiveMessage) -> Action {
         | LiveMessage::Cluster { .. }
         | LiveMessage::ClusterGone { .. }
         | LiveMessage::ClusterEvent { .. }
+        | LiveMessage::Findings
         | LiveMessage::Goodbye { .. } => Action::ViewClusters,
     }
 }

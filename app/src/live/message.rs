@@ -54,6 +54,7 @@ fn parse(text: &str) -> Option<LiveMessage> {
         "snapshot" => LiveMessage::Snapshot { snapshot: Box::new(part(value, "snapshot")?) },
         "snapshot_gone" => LiveMessage::SnapshotGone { snapshot: part(value, "snapshot")? },
         "console_backups" => LiveMessage::ConsoleBackups,
+        "findings" => LiveMessage::Findings,
         "goodbye" => LiveMessage::Goodbye { reason: part(value, "reason")? },
         _ => return None,
     })
@@ -131,6 +132,7 @@ mod tests {
             LiveMessage::Snapshot { snapshot: Box::new(sample::snapshot()) },
             LiveMessage::SnapshotGone { snapshot: SnapshotId::from_random([4; 10]) },
             LiveMessage::ConsoleBackups,
+            LiveMessage::Findings,
             LiveMessage::Goodbye { reason: "logged out".into() },
         ]
     }

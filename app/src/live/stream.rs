@@ -10,7 +10,7 @@ use wasm_bindgen::{JsCast, closure::Closure};
 use web_sys::{Event, EventSource, MessageEvent, VisibilityState};
 
 /// SSE event names: the `type` of each message.
-pub(super) const EVENTS: [&str; 16] = [
+pub(super) const EVENTS: [&str; 17] = [
     "delta",
     "hello",
     "cluster",
@@ -26,6 +26,7 @@ pub(super) const EVENTS: [&str; 16] = [
     "host_changed",
     "host_sweep",
     "console_backups",
+    "findings",
     "goodbye",
 ];
 /// Wait before a stream that the server refused is tried again.

@@ -7,11 +7,11 @@ mod capabilities;
 mod change;
 mod config;
 mod connection;
+mod findings;
 mod logs;
 mod maintenance;
 mod members;
 mod metrics;
-mod no_quorum;
 mod notes;
 mod patroni;
 mod security;
@@ -27,7 +27,6 @@ pub(crate) use security::Security;
 use crate::{
     clock::Clock,
     components::{
-        badge::Tone,
         button::{Button, Look},
         facts::fact_list,
         field::Field,
@@ -54,6 +53,7 @@ use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, ClusterId, HostId, MemberId,
     cluster::{ClusterEvent, ClusterView, HealthReason, Reach, Scheme},
+    findings::FindingCode,
     host_task::HostTask,
     live::LiveMessage,
     operation::OperationKind,
@@ -118,6 +118,7 @@ pub(super) fn seeded(page: ClusterPage) -> Option<ClusterSignal> {
     let live = Live::get();
     let id = page.view.id.clone();
     capabilities::Capabilities::provide(&id, page.capabilities);
+    findings::Findings::provide(&id, page.findings);
     live.backups().seed(vec![(id.clone(), page.backups)]);
     live.seed(vec![page.view], false);
     live.cluster(&id)
@@ -173,15 +174,16 @@ fn overview(page: ClusterPage) -> AnyView {
     let columns: &'static [Column] = if guarded { &members::WITH_CHANGE } else { &members::COLUMNS };
     let buttons = dangerous.then(|| actions::member_buttons(view.clone()));
     let ready_hosts = dangerous.then(|| actions::ready_hosts(view.clone()));
+    // The findings show the hosts that are not fenced.
+    let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.rescued).collect::<Vec<_>>());
     let http = {
         let view = view.clone();
         memo(move || view.with(|v| v.scheme == Scheme::Http))
     };
     view! {
         {head(view.clone())}
-        {no_quorum::note(view.clone(), dangerous)}
-        {security::overview_warning(&view)}
-        {host_tasks(memo(move || tasks.get()), again)}
+        {findings::panel(view.clone(), tasks)}
+        {host_tasks(cleanups, again)}
         <section class="panel" aria-label="Members">
             <div class="panel-head">
                 <h2>"Members"</h2>
@@ -259,11 +261,6 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
     let facts = view.clone();
     let noted = view.clone();
     let asked = view.clone();
-    let unfenced = view.clone();
-    let silenced = {
-        let view = view.clone();
-        memo(move || view.with(|v| v.silenced(clock.now())))
-    };
     let health = memo(move || {
         let off = live.link() == Link::Off;
         view.with(|v| {
@@ -279,12 +276,9 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
         let backups = backups.with(|b| b.as_ref().map(|b| format!(" · {}", standing::fact(b, clock.now()))));
         format!("{}{}", facts.with(header_facts), backups.unwrap_or_default())
     });
-    let alarms = memo(move || {
-        let first = backups.with(|b| b.as_ref().and_then(|b| standing::alarms(b, clock.now()).into_iter().next()));
-        first.map(|(tone, text)| if silenced.get() { (Tone::Quiet, format!("Silenced: {text}")) } else { (tone, text) })
-    });
-    let unfenced = memo(move || unfenced.with(|v| not_fenced(&v.unfenced)));
-    let operation = memo(move || operation.with(|v| v.operation.clone()));
+    let found = findings::Findings::get();
+    let operation =
+        memo(move || operation.with(|v| v.operation.clone()).filter(|_| !found.has(FindingCode::OperationPaused)));
     let path = leptos_router::hooks::use_location().pathname;
     let tab = move |href: String, label: &'static str| {
         let this = href.clone();
@@ -306,8 +300,7 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
         {move || operation.get().map(|id| view! {
             <a class="note tone-busy" href=routes::operation(&id)>{Icon::Busy.view()}<span>"An operation is in progress on this cluster"</span></a>
         })}
-        {alarm(routes::cluster(&id), path, unfenced)}
-        {alarm(routes::cluster_backups(&id), path, alarms)}
+        {findings::notices(&id, path)}
         <nav aria-label="Cluster"><ul class="tabs">
             {tab(routes::cluster(&id), "Overview")}
             {tab(routes::cluster_metrics(&id), "Metrics")}
@@ -337,27 +330,6 @@ fn leave_when_removed(id: ClusterId) {
             _ => {}
         },
     );
-}
-
-/// What a rescue left open on hosts that it went on without; none if nothing is.
-fn not_fenced(hosts: &[String]) -> Option<(Tone, String)> {
-    let (last, others) = hosts.split_last()?;
-    let hosts = if others.is_empty() { last.clone() } else { format!("{} and {last}", others.join(", ")) };
-    Some((Tone::Bad, format!("Not fenced: the old etcd on {hosts} will serve stale data if it starts")))
-}
-
-/// An alarm of the cluster; the page that it is about, which is at `href`, says more itself.
-fn alarm(href: String, path: Memo<String>, alarms: Memo<Option<(Tone, String)>>) -> AnyView {
-    let note = move || {
-        let (tone, text) = alarms.get().filter(|_| path.with(|path| *path != href))?;
-        let class = match tone {
-            Tone::Bad => "note tone-bad",
-            Tone::Quiet => "note",
-            _ => "note tone-risk",
-        };
-        Some(view! { <a class=class href=href.clone()>{tone.icon().view()}<span>{text}</span></a> })
-    };
-    view! { <div role="status">{move || note()}</div> }.boxed()
 }
 
 /// `leader lab2 · etcd 3.5.16 · rev 19 204`, and what can be lost where the health beside it says something else.

@@ -2,6 +2,7 @@
 //! fail without it.
 
 mod adopt;
+mod alerts;
 mod authentication;
 mod back_to_back;
 mod bad_downloads;

@@ -22,6 +22,7 @@ use crate::{
     jobs::Jobs,
     keys::{Keys, Opened},
     live::Live,
+    monitoring::Monitoring,
     notifications::Notifications,
     operations::Operations,
     pki::Pki,
@@ -54,10 +55,11 @@ pub struct Console {
     pub keys: Keys,
     /// Plans, operations and approvals.
     pub operations: Operations,
+    /// Findings and alerts.
+    pub monitoring: Monitoring,
     /// Notification channels.
     pub notifications: Notifications,
     pub(crate) jobs: Jobs,
-    standing: Arc<metrics::Standing>,
     context: Arc<Context>,
 }
 
@@ -86,8 +88,9 @@ impl Console {
         let keys = Keys::new(&context, (&audit, &auth, &clusters, &backups, &opened, &budget));
         let operations = Operations::new(&context, (&audit, &auth, &hosts, &clusters, &pki, &backups, &keys));
         let notifications = Notifications::new(&context, ());
-        let (jobs, standing) = (Jobs::new(context.clone()), Arc::default());
-        Self { audit, auth, hosts, clusters, history, pki, backups, keys, operations, notifications, jobs, standing, context }
+        let jobs = Jobs::new(context.clone());
+        let monitoring = Monitoring::new(&context, (&hosts, &clusters, &pki, &backups, &operations, &jobs));
+        Self { audit, auth, hosts, clusters, history, pki, backups, keys, operations, notifications, jobs, monitoring, context }
     }
 
     /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Once per process.
@@ -146,7 +149,7 @@ impl Console {
         self.operations.start_defrag_schedule_job(jobs);
         self.operations.start_approval_expiry_job(jobs);
         self.notifications.start_delivery_job(jobs);
-        self.start_backup_status_job();
+        self.monitoring.start_jobs();
         jobs.every("prune", PRUNE_INTERVAL, &self.context, |context| async move {
             Ok(context.store.prune(context.now()).await?)
         });

@@ -18,6 +18,7 @@ pub mod hosts;
 mod jobs;
 pub mod keys;
 pub mod live;
+pub mod monitoring;
 pub mod notifications;
 pub mod operations;
 pub mod permit;

@@ -96,7 +96,7 @@ pub enum Action {
     OverrideOperations,
     /// Remove a cluster from the console without changing its hosts.
     ForgetClusters,
-    /// Set cluster labels and maintenance windows.
+    /// Set cluster labels, maintenance windows and thresholds for findings.
     TendClusters,
     /// View key names, key counts and leases.
     ViewKeys,

@@ -96,6 +96,8 @@ pub enum LiveMessage {
     },
     /// A console backup finished or the schedule changed. Console backups should be reloaded.
     ConsoleBackups,
+    /// Findings changed and should be reloaded. Sent about once per second at most.
+    Findings,
     /// The session ended (logout, disabled account, role change or expiry). The stream closes after this message.
     Goodbye {
         /// The reason.

@@ -6,6 +6,7 @@
 //!
 //! Opening goes in this order: [`DataDirLock`] (only for `serve`), [`MasterKey`], [`Store::open`].
 
+mod alerts;
 mod approvals;
 mod audit;
 mod cells;

@@ -94,6 +94,7 @@ impl Store {
                 )
             })
             .await?;
+        self.prune_alerts(Timestamp(before(EVENT_DAYS))).await?;
         self.delete_unused_certificates().await?;
         let key_undos = self
             .delete_old(now.0, || {

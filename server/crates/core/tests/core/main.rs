@@ -6,6 +6,7 @@ mod areas;
 mod bulk_stage;
 mod console_backups;
 mod edit_stage;
+mod findings;
 mod host_trust;
 mod keys;
 mod keys_bulk;
