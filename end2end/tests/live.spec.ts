@@ -33,11 +33,12 @@ test("a leader without power: new leader, silent member, member back", async ({ 
     await expect(health(page)).toHaveText("At risk: 2 of 3 voters, one more failure stops writes");
     await expect(timeline).toContainText(`${lost.name} became unreachable`);
     await expect(timeline).toContainText(/lab\d was elected leader/);
+    await expect(page.getByRole("region", { name: "Findings" })).toContainText(`Member down: ${lost.name}`);
     await shotsWideAndNarrow(page, "cluster-at-risk");
 
     const attention = fleet.getByRole("region", { name: "Needs attention" });
     await expect(attention).toContainText(cluster.name);
-    await expect(attention).toContainText(`${lost.name} unreachable for`);
+    await expect(attention).toContainText(`Member down: ${lost.name}`);
     await fleet.bringToFront();
     await shotsWideAndNarrow(fleet, "fleet-at-risk");
   } finally {

@@ -72,14 +72,15 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     expect(onHost(survivor.number, "etcdctl get --print-value-only /survives/a")).toContain("there");
     await page.getByRole("link", { name: "View cluster" }).click();
     await live(page);
-    for (const host of lost) await expect(page.getByText(`Not fenced: until the console can reach ${host.name}, the old etcd there will serve stale data`)).toBeVisible();
+    for (const host of lost) await expect(page.getByText(`Host not fenced: ${host.name}`)).toBeVisible();
+    await expect(page.getByRole("link", { name: "Fence the host…" })).toHaveCount(lost.length);
     await expect(page.getByText("Quorum restored: 1 of 1 voters").first()).toBeVisible();
     await shotsWideAndNarrow(page, "not-fenced");
     // Whoever looks elsewhere is told, too.
     await page.getByRole("navigation", { name: "Cluster" }).getByRole("link", { name: "Backups" }).click();
-    await expect(page.getByRole("link", { name: /^Not fenced: the old etcd on / })).toBeVisible();
+    await expect(page.getByRole("link", { name: /^Host not fenced: / })).toHaveCount(lost.length);
     await open(page, "/");
-    await expect(page.getByRole("region", { name: "Needs attention" }).getByText(/^Not fenced: /)).toBeVisible();
+    await expect(page.getByRole("region", { name: "Needs attention" }).getByText(/^Host not fenced: /)).toHaveCount(lost.length);
     await shotsWideAndNarrow(page, "fleet-not-fenced");
     await open(page, `/clusters/${id}`);
     await live(page);
@@ -87,6 +88,6 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     for (const host of lost) await labAsync(["start", host.number]);
   }
   // Both come back together, and neither brings the old cluster back.
-  for (const host of lost) await expect(page.getByText(`Not fenced: until the console can reach ${host.name}`)).toHaveCount(0, { timeout: 180_000 });
+  for (const host of lost) await expect(page.getByText(`Host not fenced: ${host.name}`)).toHaveCount(0, { timeout: 180_000 });
   for (const host of lost) expect(onHost(host.number, "systemctl is-enabled etcd || true").trim()).toBe("disabled");
 });

@@ -11,6 +11,7 @@ use quorate_domain::{
     ClusterId, HostId, SecretId, SnapshotId,
     cluster::{Capability, ClusterEvent, ClusterView, Reach},
     config::MemberConfig,
+    findings::FindingStatus,
     host_task::HostTask,
     patroni::PatroniScope,
     snapshots::{self, BackupHealth},
@@ -30,6 +31,8 @@ pub(crate) struct ClusterPage {
     pub(crate) backups: BackupHealth,
     /// The operations that it allows.
     pub(crate) capabilities: Vec<Capability>,
+    /// Its findings, worst first.
+    pub(crate) findings: Vec<FindingStatus>,
 }
 
 /// All clusters.
@@ -47,8 +50,16 @@ pub(crate) async fn cluster(id: ClusterId) -> Result<ClusterPage, AppError> {
     let events = console.clusters.cluster_events(&permit, None, 50).await?;
     let tasks = console.operations.cluster_host_tasks(&permit).await?;
     let capabilities = console.operations.capabilities(&permit).await?;
+    let findings = console.monitoring.cluster_findings(&permit)?;
     let (_, permit) = permitted_in::<act::ViewSnapshots>(Scope::Cluster(id)).await?;
-    Ok(ClusterPage { view, events, tasks, capabilities, backups: console.backups.backup_health(&permit).await? })
+    Ok(ClusterPage {
+        view,
+        events,
+        tasks,
+        capabilities,
+        findings,
+        backups: console.backups.backup_health(&permit).await?,
+    })
 }
 
 /// Older events.

@@ -68,7 +68,10 @@ impl Capabilities {
 pub(super) fn panel(view: ClusterSignal) -> AnyView {
     let list = Capabilities::get().list;
     let restrictions = memo(move || {
-        let mut checks = list.with(|list| capability_checks(list, view.with(|v| v.scheme)));
+        // The findings say when a snapshot could not be restored.
+        let mut list = list.get();
+        list.retain(|capability| capability.kind != OperationKind::RestoreInPlace.name());
+        let mut checks = capability_checks(&list, view.with(|v| v.scheme));
         checks.retain(|check| check.verdict != Verdict::Pass);
         checks
     });

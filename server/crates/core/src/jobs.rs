@@ -9,11 +9,14 @@ use quorate_domain::Timestamp;
 use std::{
     collections::BTreeMap,
     panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tracing::Instrument;
+
+/// A run counts as stalled after this time, or after the job's period if that is longer.
+const STALLED: Duration = Duration::from_secs(30 * 60);
 
 /// The last completed run of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +30,13 @@ pub(crate) struct LastRun {
 pub(crate) struct Jobs {
     context: Arc<Context>,
     last_runs: Arc<Mutex<BTreeMap<String, LastRun>>>,
+    /// For each job that is running, when it counts as stalled.
+    deadlines: Arc<Mutex<BTreeMap<String, Instant>>>,
 }
 
 impl Jobs {
     pub fn new(context: Arc<Context>) -> Self {
-        Self { context, last_runs: Arc::default() }
+        Self { context, last_runs: Arc::default(), deadlines: Arc::default() }
     }
 
     /// Runs `run` now and then every `period`, each time with a clone of `state`. Runs of one job never overlap.
@@ -56,6 +61,7 @@ impl Jobs {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
+                jobs.deadlines().insert(name.clone(), Instant::now() + period.max(STALLED));
                 let succeeded = match AssertUnwindSafe(run(state.clone())).catch_unwind().await {
                     Ok(result) => {
                         result.inspect_err(|error| tracing::warn!(error = chain(error), "job failed")).is_ok()
@@ -65,11 +71,26 @@ impl Jobs {
                         false
                     }
                 };
+                jobs.deadlines().remove(&name);
                 let last = LastRun { ended: jobs.context.now(), succeeded };
                 jobs.last_runs.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), last);
             }
         };
         tokio::spawn(self.context.stop.clone().run_until_cancelled_owned(repeat.instrument(span)));
+    }
+
+    fn deadlines(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The jobs that are failing or stalled, each with a description.
+    pub fn stopped(&self) -> BTreeMap<String, &'static str> {
+        let failed = self.last_runs().into_iter().filter(|(_, run)| !run.succeeded);
+        let mut stopped: BTreeMap<_, _> = failed.map(|(name, _)| (name, "failed in its last run")).collect();
+        let (deadlines, now) = (self.deadlines(), Instant::now());
+        let stalled = deadlines.iter().filter(|(_, deadline)| **deadline < now);
+        stopped.extend(stalled.map(|(name, _)| (name.clone(), "has been running for more than 30 minutes")));
+        stopped
     }
 
     /// The last run of each job that has run, by name.
@@ -102,7 +123,9 @@ mod tests {
         until(PATIENCE, "the panic is reported", async || succeeded() == Some(false)).await;
         let metrics = "quorate_job_last_run_success{name=\"example\"} 0";
         assert!(crate::console::job_metrics(&jobs.last_runs()).contains(metrics));
+        assert!(jobs.stopped().contains_key("example"));
         broken.store(false, Ordering::SeqCst);
         until(PATIENCE, "the job runs again", async || succeeded() == Some(true)).await;
+        assert!(jobs.stopped().is_empty());
     }
 }

@@ -1,6 +1,19 @@
 //! Findings and alerts. The overview, the fleet page, alerts and `/metrics` all show the findings that these rules produce.
 
-use crate::{ClusterId, Timestamp};
+mod incidents;
+mod resources;
+mod rules;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
+pub use incidents::Incidents;
+pub use rules::{Evaluation, Observed, evaluate, paused_operation};
+pub use settings::{FindingSettings, ThresholdField, Thresholds};
+pub use upkeep::{Disk, Inspection, expiring_certificates};
+
+use crate::{ClusterId, Timestamp, operation::OperationKind};
 use serde::{Deserialize, Serialize};
 
 /// The urgency of a finding, worst last.
@@ -81,6 +94,13 @@ codes! {
     JobStopped = "job_stopped", "Background job stopped";
 }
 
+impl FindingCode {
+    /// Whether a user can dismiss it: the condition can be a deliberate choice.
+    pub fn dismissible(self) -> bool {
+        matches!(self, Self::NotRestorable | Self::NoBackup | Self::Fragmentation | Self::Drift | Self::VersionIssues)
+    }
+}
+
 /// A problem of a cluster or of the console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -98,11 +118,57 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// A finding about a whole cluster that no operation fixes.
+    pub fn new(code: FindingCode, severity: Severity, evidence: impl Into<String>) -> Self {
+        Self { code, severity, subject: String::new(), evidence: evidence.into(), fix: None }
+    }
+
+    /// The same finding about `subject`.
+    pub fn about(self, subject: impl Into<String>) -> Self {
+        Self { subject: subject.into(), ..self }
+    }
+
+    fn fixed_by(self, kind: OperationKind) -> Self {
+        Self { fix: Some(kind.name().to_owned()), ..self }
+    }
+
     /// The title with the subject, such as "Member down: db2".
     pub fn title(&self) -> String {
         let title = self.code.title();
         if self.subject.is_empty() { title.to_owned() } else { format!("{title}: {}", self.subject) }
     }
+}
+
+/// A current finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct FindingStatus {
+    /// The cluster; null for a finding about the console.
+    pub cluster: Option<ClusterId>,
+    /// The cluster's name; empty for a finding about the console.
+    pub cluster_name: String,
+    /// The finding.
+    pub finding: Finding,
+    /// Whether a maintenance window prevents its alert.
+    pub silenced: bool,
+    /// Whether a user dismissed this code for the cluster.
+    pub dismissed: bool,
+}
+
+impl FindingStatus {
+    /// Whether it is a warning or critical, and not dismissed.
+    pub fn needs_attention(&self) -> bool {
+        self.finding.severity > Severity::Advice && !self.dismissed
+    }
+}
+
+/// The most urgent findings of all clusters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FleetFindings {
+    /// Findings that need attention, worst first and silenced ones last.
+    pub findings: Vec<FindingStatus>,
+    /// The number of such findings that are left out.
+    pub more: usize,
 }
 
 /// An incident: a warning or critical finding that lasted long enough to notify.
@@ -123,4 +189,18 @@ pub struct Alert {
     pub started_at: Timestamp,
     /// When the alert resolved; null while it is firing.
     pub resolved_at: Option<Timestamp>,
+}
+
+/// A filter for alerts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum AlertState {
+    /// Alerts that have not resolved.
+    #[default]
+    Firing,
+    /// Alerts that resolved in the last 90 days.
+    Resolved,
+    /// Both.
+    All,
 }

@@ -1,6 +1,7 @@
 //! Prometheus metrics for clusters and background jobs, served from memory. An unknown value has no sample, and all
 //! labels are bounded.
 
+mod channels;
 mod text;
 
 use crate::{
@@ -12,35 +13,14 @@ use crate::{
 use quorate_domain::{
     ClusterId, Timestamp,
     cluster::{ClusterView, HealthLevel, MemberRole, Reachability},
+    findings::Finding,
     snapshots::BackupHealth,
 };
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::collections::BTreeMap;
 use text::Text;
 
-/// How often it is read how backups stand.
-const READ_EVERY: Duration = Duration::from_secs(5);
 /// How old a latency may be to be told as now: two rounds of asking, and some.
 const LATENCY_AGE: i64 = 90_000;
-
-type Healths = BTreeMap<ClusterId, BackupHealth>;
-
-/// How the backups of all clusters stood a short while ago.
-#[derive(Default)]
-pub(crate) struct Standing(Mutex<Arc<Healths>>);
-
-impl Standing {
-    fn get(&self) -> Arc<Healths> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn set(&self, healths: Healths) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(healths);
-    }
-}
 
 /// Everything that is told of one cluster.
 struct Told<'a> {
@@ -52,14 +32,6 @@ struct Told<'a> {
 }
 
 impl Console {
-    /// Keeps the backup status in memory, so that a scrape needs no query.
-    pub(super) fn start_backup_status_job(&self) {
-        self.jobs.every("backup_status", READ_EVERY, self, |console| async move {
-            console.standing.set(console.backups.all_backup_healths().await?.into_iter().collect());
-            Ok(())
-        });
-    }
-
     /// What is known of all clusters that the permit's holder sees, as text for Prometheus. Without a permit it is all there are: for
     /// this machine itself, which the endpoint serves without an actor.
     ///
@@ -67,8 +39,7 @@ impl Console {
     /// The console is not running.
     pub fn exposition(&self, permit: Option<&Permit<act::ViewClusters>>) -> Result<String, CoreError> {
         let live = self.live()?;
-        live.want_latencies();
-        let (mut views, healths) = (live.views(), self.standing.get());
+        let (mut views, healths) = (live.views(), self.monitoring.backup_status());
         let mut unfinished = live.unfinished_operations();
         if let Some(permit) = permit {
             let rights = &permit.actor().rights;
@@ -84,7 +55,29 @@ impl Console {
                 latencies: live.latencies(&view.id, LATENCY_AGE),
             })
             .collect();
-        Ok(render(&told, unfinished.len(), self.clock.now()) + &job_metrics(&self.jobs.last_runs()))
+        let clusters = render(&told, unfinished.len(), self.clock.now());
+        let channels = channels::render(&self.notifications.channel_states());
+        Ok(clusters + &self.finding_metrics(permit) + &channels + &job_metrics(&self.jobs.last_runs()))
+    }
+
+    fn finding_metrics(&self, permit: Option<&Permit<act::ViewClusters>>) -> String {
+        let seen = |cluster: Option<&ClusterId>| permit.is_none_or(|permit| permit.actor().rights.sees_of(cluster));
+        let line = |text: &mut Text, name: &str, cluster: &str, finding: &Finding| {
+            let (code, severity) = (finding.code.name(), finding.severity.name());
+            let labels = [("cluster", cluster), ("code", code), ("severity", severity), ("subject", &finding.subject)];
+            text.line(name, &labels, 1.0);
+        };
+        let (findings, alerts) = (self.monitoring.all_findings(), self.monitoring.firing_alerts());
+        let mut text = Text::default();
+        text.family("quorate_finding", "1 for each current finding that is not dismissed.");
+        for status in findings.iter().filter(|status| !status.dismissed && seen(status.cluster.as_ref())) {
+            line(&mut text, "quorate_finding", &status.cluster_name, &status.finding);
+        }
+        text.family("quorate_alert_firing", "1 for each alert that is firing.");
+        for alert in alerts.iter().filter(|alert| seen(alert.cluster.as_ref())) {
+            line(&mut text, "quorate_alert_firing", &alert.cluster_name, &alert.finding);
+        }
+        text.finish()
     }
 }
 

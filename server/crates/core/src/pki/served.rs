@@ -7,7 +7,7 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    cluster::{ClusterMemberRecord, Reach},
+    cluster::{ClusterMemberRecord, ClusterRecord, Reach},
     names::{is_loopback, split_url},
     pki::{CertificateInfo, CertificateStatus, CertificateUse},
 };
@@ -25,7 +25,10 @@ impl Pki {
     /// # Errors
     /// `NotFound`. An unreachable port is an entry with a problem.
     pub async fn certificates(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<CertificateStatus>, CoreError> {
-        let record = self.clusters.record_of(permit.cluster()?).await?;
+        self.certificates_of(&self.clusters.record_of(permit.cluster()?).await?).await
+    }
+
+    pub(crate) async fn certificates_of(&self, record: &ClusterRecord) -> Result<Vec<CertificateStatus>, CoreError> {
         let pki = self.stored(&record.id).await?;
         let access = match &record.access {
             Some(id) => self.clusters.access(id).await.unwrap_or_default(),
@@ -42,7 +45,7 @@ impl Pki {
         }
         let mut list = join_all(probes).await;
 
-        let in_use = uses_tls(&record);
+        let in_use = uses_tls(record);
         list.extend(pki.console.filter(|_| in_use).map(|info| self.status(CertificateUse::Console, Ok(info))));
         let own = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
         for ca in inspect_each(&bundle(own.chain(in_use.then_some(pki.console_trust.as_str())))) {

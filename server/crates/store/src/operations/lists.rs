@@ -8,7 +8,7 @@ use crate::{
     tx::{Db, Query},
 };
 use quorate_domain::{
-    ClusterId, HostId, OperationId, Seen,
+    ClusterId, HostId, OperationId, Seen, Timestamp,
     operation::{LogEntry, OperationSummary},
 };
 use sqlx::sqlite::SqliteRow;
@@ -89,6 +89,26 @@ impl Store {
         let query = cells::bind_seen(page(query, limit, before, cluster), seen)?;
         let rows = self.reader().all(query, READING).await?;
         rows.iter().map(summary).collect()
+    }
+
+    /// The summaries of all unfinished operations, oldest first.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn unfinished_summaries(&self) -> Result<Vec<OperationSummary>> {
+        let query = summaries!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
+        self.reader().all(query, READING).await?.iter().map(summary).collect()
+    }
+
+    /// The cluster and time of each operation that changed after `after`.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn clusters_operated_after(&self, after: Timestamp) -> Result<Vec<(ClusterId, Timestamp)>> {
+        let query =
+            sqlx::query("SELECT cluster, updated_at FROM operations WHERE updated_at > ? AND cluster IS NOT NULL");
+        let rows = self.reader().all(query.bind(after.0), READING).await?;
+        rows.iter().map(|row| Ok((row.parsed("cluster")?, row.at("updated_at")?))).collect()
     }
 
     /// One row of the list for people.

@@ -1,0 +1,230 @@
+//! A cluster's findings: the panel on its overview, and notices on its other tabs.
+
+mod thresholds;
+
+use super::capabilities::Capabilities;
+use crate::{
+    components::{
+        badge::{Tone, badge},
+        button::{Button, Look, link_button},
+        dialog::Dialog,
+        findings::{current, details, state, title},
+        keyed::keyed,
+        problem::ProblemBox,
+        task::Task,
+    },
+    data::{Boxed, memo},
+    kinds,
+    live::ClusterSignal,
+    routes, rpc,
+    session::Session,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    Action, ClusterId,
+    findings::{Finding, FindingCode, FindingStatus, Severity},
+    host_task::HostTask,
+    operation::OperationKind,
+};
+
+/// The findings of the page's cluster.
+#[derive(Clone, Copy)]
+pub(super) struct Findings(RwSignal<Vec<FindingStatus>>);
+
+impl Findings {
+    /// Makes `first` available to the page, and keeps it current.
+    pub(super) fn provide(id: &ClusterId, first: Vec<FindingStatus>) {
+        let id = id.clone();
+        provide_context(Self(current(first, move || rpc::findings::cluster_findings(id.clone()))));
+    }
+
+    /// Those of the current page.
+    pub(super) fn get() -> Self {
+        expect_context()
+    }
+
+    /// Whether there is a finding with this code.
+    pub(super) fn has(self, code: FindingCode) -> bool {
+        self.0.with(|all| all.iter().any(|status| status.finding.code == code))
+    }
+}
+
+/// Changes with everything that is shown of a finding, so that only changed findings are rendered again.
+fn key(status: &FindingStatus) -> String {
+    format!("{}{}{}{:?}", status.finding.title(), status.finding.evidence, state(status).1, status.finding.fix)
+}
+
+/// Links to the findings that neither the header's health nor the page at `path` shows.
+pub(super) fn notices(id: &ClusterId, path: Memo<String>) -> AnyView {
+    use FindingCode as C;
+    let (Findings(all), overview) = (Findings::get(), routes::cluster(id));
+    let target = move |status: &FindingStatus| details(status).map_or_else(|| overview.clone(), |(href, _)| href);
+    let (overview, target_of) = (routes::cluster(id), target.clone());
+    let shown = move || {
+        let (path, mut shown) = (path.get(), all.get());
+        shown.retain(|status| {
+            let code = status.finding.code;
+            let in_header = matches!(code, C::NoQuorum | C::Unreachable | C::MemberDown | C::NoSpace | C::Corrupt);
+            let urgent = status.needs_attention() || code == C::OperationPaused;
+            urgent && !code.dismissible() && !in_header && path != overview && path != target_of(status)
+        });
+        shown
+    };
+    let notice = move |status: &FindingStatus| {
+        let tone = state(status).0;
+        let class = match tone {
+            Tone::Bad => "note tone-bad",
+            Tone::Risk => "note tone-risk",
+            _ => "note",
+        };
+        let text = format!("{}. {}", title(&status.finding), status.finding.evidence);
+        view! { <a class=class href=target(status)>{tone.icon().view()}<span>{text}</span></a> }.boxed()
+    };
+    view! { <div role="status">{keyed(shown, key, notice)}</div> }.boxed()
+}
+
+/// What the buttons of a finding need.
+#[derive(Clone, Copy)]
+struct Actions {
+    id: StoredValue<ClusterId>,
+    view: StoredValue<ClusterSignal>,
+    tasks: RwSignal<Vec<HostTask>>,
+    capabilities: Capabilities,
+    session: Session,
+    findings: Findings,
+    dismissal: Task,
+}
+
+/// The panel at the top of the overview. `tasks` are the cluster's pending host tasks.
+pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyView {
+    let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
+    let (findings, dismissal) = (Findings::get(), Task::new());
+    let (capabilities, session) = (Capabilities::get(), Session::get());
+    let actions = Actions { id, view: StoredValue::new(view), tasks, capabilities, session, findings, dismissal };
+    let (editing, show_dismissed) = (RwSignal::new(false), RwSignal::new(false));
+    let shown = move || {
+        let mut all = findings.0.get();
+        all.retain(|status| !status.dismissed || show_dismissed.get());
+        all
+    };
+    let dismissed = memo(move || findings.0.with(|all| all.iter().filter(|status| status.dismissed).count()));
+    let none = memo(move || findings.0.with(Vec::len) == dismissed.get());
+    let toggle = move || {
+        let label = Signal::derive(move || {
+            format!("{} dismissed ({})", if show_dismissed.get() { "Hide" } else { "Show" }, dismissed.get())
+        });
+        let press = Callback::new(move |()| show_dismissed.update(|shown| *shown = !*shown));
+        (dismissed.get() > 0).then(|| view! { <Button label=label look=Look::Bare on_press=press/> }.into_any())
+    };
+    let edit = actions.may(Action::TendClusters).then(|| {
+        view! { <Button label="Thresholds…" look=Look::Bare on_press=Callback::new(move |()| editing.set(true))/> }
+            .into_any()
+    });
+    view! {
+        <section class="panel findings" aria-label="Findings">
+            <div class="panel-head">
+                <h2>{move || if none.get() { "No findings" } else { "Findings" }}</h2>
+                <div class="page-actions">{move || toggle()}{edit}</div>
+            </div>
+            <ProblemBox problem=dismissal.problem/>
+            <ul aria-live="polite">{keyed(shown, key, move |status| row(status, actions))}</ul>
+        </section>
+        <Dialog open=editing title="Thresholds">{thresholds::editor(id, editing)}</Dialog>
+    }
+    .boxed()
+}
+
+fn row(status: &FindingStatus, actions: Actions) -> AnyView {
+    let finding = status.finding.clone();
+    let (tone, state) = state(status);
+    let hint = hint(finding.code).map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
+    let visible = finding.code != FindingCode::Drift || actions.may(Action::CheckHosts);
+    let details = details(status).filter(|_| visible).map(|(href, label)| link_button(Look::Bare, href, label));
+    let dismiss = actions.dismiss_button(status);
+    let (heading, evidence) = (title(&finding), finding.evidence.clone());
+    view! {
+        <li class="finding">
+            {badge(tone, state.to_owned())}
+            <div class="finding-text">
+                <p class="note-title">{heading}</p>
+                <p class="finding-evidence">{evidence}</p>
+                {hint}
+            </div>
+            <div class="finding-actions">{move || actions.fix(&finding)}{details}{dismiss}</div>
+        </li>
+    }
+    .boxed()
+}
+
+/// What to try before the operation, or where there is none.
+fn hint(code: FindingCode) -> Option<&'static str> {
+    use FindingCode as C;
+    Some(match code {
+        C::NoQuorum => {
+            "If you can, bring the failed members back online: no data is lost. Otherwise, recover the cluster from the \
+             remaining data."
+        }
+        C::Unreachable => {
+            "The cluster may still serve clients. Check DNS, firewall rules, certificates and credentials (Actions → \
+             Connection), and run etcdctl endpoint health on a member's host. Recover the cluster only if its members are lost."
+        }
+        C::FrequentElections => "Slow disks, packet loss and CPU starvation are the usual causes.",
+        C::SlowFsync | C::SlowCommit => "Check the disk for other load. etcd works best on a dedicated SSD.",
+        C::LowDisk => "Free space on the host. etcd stops when its disk is full.",
+        _ => return None,
+    })
+}
+
+impl Actions {
+    fn may(self, action: Action) -> bool {
+        self.session.may_in(Some(&self.id.get_value()), action)
+    }
+
+    /// The link to the operation that fixes `finding`, or the reason why that operation cannot run.
+    fn fix(self, finding: &Finding) -> Option<AnyView> {
+        let kind = OperationKind::parse(finding.fix.as_deref()?).filter(|kind| self.may(kinds::permission(*kind)))?;
+        if let Some(why) = self.capabilities.refusal(kind) {
+            let text = format!("Not available: {}. {why}", kind.label());
+            return (finding.severity > Severity::Advice).then(|| view! { <p class="muted">{text}</p> }.boxed());
+        }
+        let href = if kind == OperationKind::FinishRemoval {
+            let path = |task: &HostTask| {
+                (task.host_name == finding.subject).then(|| routes::finish_removal(&task.host, &task.id))
+            };
+            self.tasks.with(|tasks| tasks.iter().find_map(path))?
+        } else {
+            // The subject is a member's name, or its ID if it has never started.
+            let member = self.view.get_value().with_untracked(|view| {
+                let mut members = view.members.iter().filter(|_| !finding.subject.is_empty());
+                members.find(|m| m.name == finding.subject || m.id.to_string() == finding.subject).map(|m| m.id)
+            });
+            kinds::path(&self.id.get_value(), kind, member)
+        };
+        let label = match kind {
+            OperationKind::RescueCluster => "Recover cluster",
+            OperationKind::RollingRestart => "Restart the member",
+            OperationKind::FinishRemoval => "Fence the host",
+            kind => kind.label(),
+        };
+        let look = if finding.code == FindingCode::NoQuorum { Look::Danger } else { Look::Plain };
+        Some(view! { <a class=look.class() href=href>{format!("{label}…")}</a> }.boxed())
+    }
+
+    fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {
+        let (code, dismiss) = (status.finding.code, !status.dismissed);
+        let press = Callback::new(move |()| {
+            self.dismissal.run(move || {
+                let id = self.id.get_value();
+                async move {
+                    rpc::findings::dismiss_finding(id.clone(), code, dismiss).await?;
+                    let _ = self.findings.0.try_set(rpc::findings::cluster_findings(id).await?);
+                    Ok(())
+                }
+            });
+        });
+        let label = if dismiss { "Dismiss" } else { "Show again" };
+        (code.dismissible() && self.may(Action::TendClusters)).then(|| {
+            view! { <Button label=label look=Look::Bare disabled=self.dismissal.busy on_press=press/> }.into_any()
+        })
+    }
+}

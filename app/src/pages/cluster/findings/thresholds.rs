@@ -1,0 +1,65 @@
+//! The form for a cluster's thresholds.
+
+use crate::{
+    components::{
+        button::{Button, Look},
+        field::Field,
+        form::{form, yes_or_cancel},
+        task::Task,
+        toast::Toasts,
+    },
+    data::Boxed,
+    rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    ClusterId,
+    findings::{ThresholdField, Thresholds},
+};
+
+/// The content of the dialog that is `open`.
+pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let inputs: Vec<_> = Thresholds::FIELDS.iter().map(|field| (*field, RwSignal::new(String::new()))).collect();
+    let field = |(field, text): &(ThresholdField, RwSignal<String>)| {
+        let (name, path) = (field.name, format!("thresholds.{}", field.name));
+        let error = Signal::derive(move || {
+            task.problem.with(|problem| problem.as_ref()?.message_for(&path).map(str::to_owned))
+        });
+        view! { <Field label=field.label name=name value=*text error=error/> }.into_any()
+    };
+    let fields: Vec<AnyView> = inputs.iter().map(field).collect();
+    let inputs = StoredValue::new(inputs);
+    let fill = move |mut values: Thresholds| {
+        for (field, text) in inputs.try_get_value().unwrap_or_default() {
+            text.set((field.value)(&mut values).to_string());
+        }
+    };
+    Effect::new(move |_| {
+        untrack(|| {
+            task.run(move || {
+                let loading = rpc::findings::thresholds(id.get_value());
+                async move { loading.await.map(fill) }
+            });
+        });
+    });
+    let submit = Callback::new(move |()| {
+        let mut values = Thresholds::default();
+        for (field, text) in inputs.get_value() {
+            // The server rejects 0 and names the valid range.
+            *(field.value)(&mut values) = text.get_untracked().trim().parse().unwrap_or(0);
+        }
+        task.run(move || async move {
+            rpc::findings::set_thresholds(id.get_value(), values).await?;
+            toasts.say("Thresholds saved");
+            let _ = open.try_set(false);
+            Ok(())
+        });
+    });
+    let reset = Callback::new(move |()| fill(Thresholds::default()));
+    let buttons = view! {
+        {yes_or_cancel("Save", task, open)}
+        <Button label="Use defaults" look=Look::Bare on_press=reset/>
+    };
+    form(task, submit, view! { <div class="thresholds">{fields}</div> }.boxed(), buttons.into_any())
+}

@@ -1,0 +1,52 @@
+//! Findings and their settings.
+
+#[cfg(feature = "ssr")]
+use super::prelude::*;
+use super::wire::Wire;
+use crate::error::AppError;
+use leptos::prelude::*;
+use quorate_domain::{
+    ClusterId,
+    findings::{FindingCode, FindingStatus, FleetFindings, Thresholds},
+};
+
+/// The most urgent findings of all clusters.
+#[server(prefix = "/rpc", endpoint = "fleet_findings", protocol = Wire)]
+pub(crate) async fn fleet_findings() -> Result<FleetFindings, AppError> {
+    let (console, permit) = permitted::<act::ViewClusters>().await?;
+    Ok(console.monitoring.fleet_findings(&permit))
+}
+
+/// The findings of one cluster. A cluster that was just removed has none, because its open pages still reload them.
+#[server(prefix = "/rpc", endpoint = "cluster_findings", protocol = Wire)]
+pub(crate) async fn cluster_findings(id: ClusterId) -> Result<Vec<FindingStatus>, AppError> {
+    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    Ok(console.monitoring.cluster_findings(&permit).unwrap_or_default())
+}
+
+/// Dismisses a code for a cluster, or shows it again.
+#[server(prefix = "/rpc", endpoint = "dismiss_finding", protocol = Wire)]
+pub(crate) async fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed: bool) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
+    let changed = console.monitoring.change_settings(&permit, |settings| {
+        settings.dismissed.retain(|known| *known != code);
+        settings.dismissed.extend(dismissed.then_some(code));
+    });
+    changed.await?;
+    Ok(())
+}
+
+/// A cluster's thresholds.
+#[server(prefix = "/rpc", endpoint = "thresholds", protocol = Wire)]
+pub(crate) async fn thresholds(id: ClusterId) -> Result<Thresholds, AppError> {
+    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    Ok(console.monitoring.settings(&permit).await?.thresholds)
+}
+
+/// Replaces a cluster's thresholds.
+#[server(prefix = "/rpc", endpoint = "set_thresholds", protocol = Wire)]
+pub(crate) async fn set_thresholds(id: ClusterId, values: Thresholds) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
+    console.monitoring.change_settings(&permit, |settings| settings.thresholds = values).await?;
+    Ok(())
+}

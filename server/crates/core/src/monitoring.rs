@@ -1,0 +1,161 @@
+//! Findings and alerts. One job evaluates all clusters every second from memory, and the pages, the API and `/metrics` read its
+//! latest result.
+
+mod evaluation;
+mod inspection;
+
+use crate::{
+    audit::AuditDraft,
+    backups::Backups,
+    clusters::Clusters,
+    context::area,
+    error::CoreError,
+    hosts::Hosts,
+    jobs::Jobs,
+    operations::Operations,
+    permit::{Permit, act},
+    pki::Pki,
+};
+use quorate_domain::{
+    ClusterId, Problem,
+    findings::{Alert, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings},
+    snapshots::BackupHealth,
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+use tokio::sync::watch;
+
+const EVALUATE_EVERY: Duration = Duration::from_secs(1);
+const BACKUPS_EVERY: Duration = Duration::from_secs(5);
+const INSPECT_EVERY: Duration = Duration::from_secs(5);
+const ALERTS_MAX: u32 = 1000;
+const FLEET_FINDINGS_MAX: usize = 20;
+
+area! {
+    /// Findings and alerts.
+    Monitoring { hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, operations: Operations, jobs: Jobs }
+    state {
+        backup_status: watch::Sender<Arc<BTreeMap<ClusterId, BackupHealth>>>,
+        findings: watch::Sender<Arc<Vec<FindingStatus>>>,
+        firing: watch::Sender<Arc<Vec<Alert>>>,
+        inspections: Mutex<inspection::Inspections>,
+        evaluator: tokio::sync::Mutex<evaluation::Evaluator>,
+    }
+}
+
+impl Monitoring {
+    pub(crate) fn start_jobs(&self) {
+        self.jobs.every("backup_status", BACKUPS_EVERY, self, |service| async move {
+            let healths = service.backups.all_backup_healths().await?;
+            Ok(service.backup_status.send_replace(Arc::new(healths.into_iter().collect())))
+        });
+        // The first poll comes first, because it decides whether drift can be read.
+        self.jobs.every_after("inspection", INSPECT_EVERY, INSPECT_EVERY, self, |service| async move {
+            service.inspect_due().await
+        });
+        self.jobs.every("findings", EVALUATE_EVERY, self, |service| async move { service.evaluate().await });
+    }
+
+    /// The backup status of all clusters, a few seconds old.
+    pub(crate) fn backup_status(&self) -> Arc<BTreeMap<ClusterId, BackupHealth>> {
+        self.backup_status.borrow().clone()
+    }
+
+    /// All findings, worst first.
+    pub(crate) fn all_findings(&self) -> Arc<Vec<FindingStatus>> {
+        self.findings.borrow().clone()
+    }
+
+    /// All alerts that are firing.
+    pub(crate) fn firing_alerts(&self) -> Arc<Vec<Alert>> {
+        self.firing.borrow().clone()
+    }
+
+    fn inspections(&self) -> MutexGuard<'_, inspection::Inspections> {
+        self.inspections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The findings of the console and of all clusters that the caller sees, worst first.
+    pub fn findings(&self, permit: &Permit<act::ViewClusters>) -> Vec<FindingStatus> {
+        let rights = &permit.actor().rights;
+        self.all_findings().iter().filter(|status| rights.sees_of(status.cluster.as_ref())).cloned().collect()
+    }
+
+    /// The most urgent of those findings.
+    pub fn fleet_findings(&self, permit: &Permit<act::ViewClusters>) -> FleetFindings {
+        let (all, rights) = (self.all_findings(), &permit.actor().rights);
+        let mut urgent: Vec<&FindingStatus> =
+            all.iter().filter(|status| status.needs_attention() && rights.sees_of(status.cluster.as_ref())).collect();
+        urgent.sort_by_key(|status| status.silenced);
+        let more = urgent.len().saturating_sub(FLEET_FINDINGS_MAX);
+        FleetFindings { findings: urgent.into_iter().take(FLEET_FINDINGS_MAX).cloned().collect(), more }
+    }
+
+    /// The findings of the permit's cluster, worst first.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub fn cluster_findings(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<FindingStatus>, CoreError> {
+        let view = self.clusters.view_of(permit.cluster()?)?;
+        self.inspections().viewed(&view.id);
+        Ok(self.all_findings().iter().filter(|status| status.cluster.as_ref() == Some(&view.id)).cloned().collect())
+    }
+
+    /// A page of the alerts that the caller sees, newest first.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn alerts(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+        state: AlertState,
+        cluster: Option<&ClusterId>,
+        before: Option<i64>,
+        limit: u32,
+    ) -> Result<Vec<Alert>, CoreError> {
+        let seen = permit.actor().rights.seen();
+        Ok(self.store.alerts(state, cluster, before, limit.clamp(1, ALERTS_MAX), &seen).await?)
+    }
+
+    /// The thresholds and dismissed findings of the permit's cluster.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub async fn settings(&self, permit: &Permit<act::ViewClusters>) -> Result<FindingSettings, CoreError> {
+        let view = self.clusters.view_of(permit.cluster()?)?;
+        Ok(self.evaluator().await?.settings.get(&view.id).cloned().unwrap_or_default())
+    }
+
+    /// Changes the settings of the permit's cluster. The findings reflect the change when this returns.
+    ///
+    /// # Errors
+    /// `NotFound`; `Invalid` at a threshold or at `dismissed`.
+    pub async fn change_settings(
+        &self,
+        permit: &Permit<act::TendClusters>,
+        change: impl FnOnce(&mut FindingSettings),
+    ) -> Result<FindingSettings, CoreError> {
+        let record = self.clusters.record_of(permit.cluster()?).await?;
+        let mut evaluator = self.evaluator().await?;
+        let mut settings = evaluator.settings.get(&record.id).cloned().unwrap_or_default();
+        change(&mut settings);
+        settings.dismissed =
+            FindingCode::ALL.iter().copied().filter(|code| settings.dismissed.contains(code)).collect();
+        let errors = settings.validate();
+        if !errors.is_empty() {
+            return Err(Problem::invalid(errors).into());
+        }
+        let mut tx = self.store.begin().await?;
+        tx.set_finding_settings(&record.id, &settings).await?;
+        let draft = AuditDraft::by(permit.actor(), "cluster.finding_settings", &record.name);
+        draft.detail(&settings.summary()).write(&mut tx, self.now()).await?;
+        tx.commit().await?;
+        evaluator.settings.insert(record.id, settings.clone());
+        drop(evaluator);
+        self.evaluate().await?;
+        Ok(settings)
+    }
+}

@@ -1,0 +1,153 @@
+//! Applies the rules to all clusters, publishes the findings, and stores the alerts that fire or resolve.
+
+use super::Monitoring;
+use crate::error::CoreError;
+use quorate_domain::{
+    ClusterId, Timestamp,
+    cluster::ClusterView,
+    findings::{
+        Alert, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, Observed, Severity,
+        evaluate, paused_operation,
+    },
+    live::LiveMessage,
+    operation::OperationSummary,
+};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+use tokio::sync::MutexGuard;
+
+/// The stored state, which is read once and then kept in step with the database.
+#[derive(Default)]
+pub(super) struct Evaluator {
+    loaded: bool,
+    pub settings: HashMap<ClusterId, FindingSettings>,
+    /// By cluster; `None` is the console.
+    incidents: HashMap<Option<ClusterId>, Incidents>,
+}
+
+impl Monitoring {
+    pub(super) async fn evaluator(&self) -> Result<MutexGuard<'_, Evaluator>, CoreError> {
+        let mut evaluator = self.evaluator.lock().await;
+        if !evaluator.loaded {
+            evaluator.settings = self.store.finding_settings().await?.into_iter().collect();
+            let firing = self.store.firing_alerts().await?;
+            self.record(&mut evaluator, firing);
+            evaluator.loaded = true;
+        }
+        Ok(evaluator)
+    }
+
+    pub(super) async fn evaluate(&self) -> Result<(), CoreError> {
+        let mut evaluator = self.evaluator().await?;
+        let operations = self.store.unfinished_summaries().await?;
+        let now = self.now();
+        let (findings, mut changes) = self.judge(&mut evaluator, &operations, now)?;
+        // Before the write, so that a full disk does not freeze the pages.
+        if *self.all_findings() != findings {
+            self.findings.send_replace(Arc::new(findings));
+            self.publish(LiveMessage::Findings);
+        }
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let mut tx = self.store.begin().await?;
+        for alert in &mut changes {
+            alert.id = tx.save_alert(alert).await?;
+            tx.enqueue_notifications(alert, now).await?;
+        }
+        tx.commit().await?;
+        for Alert { cluster_name, finding, resolved_at, .. } in &changes {
+            let state = if resolved_at.is_some() { "resolved" } else { "firing" };
+            tracing::info!(
+                cluster = cluster_name,
+                code = finding.code.name(),
+                subject = finding.subject,
+                "alert {state}"
+            );
+        }
+        self.record(&mut evaluator, changes);
+        Ok(())
+    }
+
+    fn record(&self, evaluator: &mut Evaluator, alerts: Vec<Alert>) {
+        for alert in alerts {
+            evaluator.incidents.entry(alert.cluster.clone()).or_default().record(alert);
+        }
+        let firing = evaluator.incidents.values().flat_map(Incidents::firing);
+        self.firing.send_replace(Arc::new(firing.cloned().collect()));
+    }
+
+    /// All findings, worst first, and the alerts that change.
+    fn judge(
+        &self,
+        evaluator: &mut Evaluator,
+        operations: &[OperationSummary],
+        now: Timestamp,
+    ) -> Result<(Vec<FindingStatus>, Vec<Alert>), CoreError> {
+        let Evaluator { settings, incidents, .. } = evaluator;
+        let live = self.live()?;
+        let (views, backups, defaults) = (live.views(), self.backup_status(), FindingSettings::default());
+        let (mut all, mut changes) = (Vec::new(), Vec::new());
+        let mut add = |view: Option<&ClusterView>, settings: &FindingSettings, evaluation: Evaluation| {
+            let status = |finding| status(view, settings, finding, now);
+            let current: Vec<FindingStatus> = evaluation.findings.into_iter().map(status).collect();
+            let labels = view.map(|view| view.notes.labels.as_slice()).unwrap_or_default();
+            let open = incidents.entry(view.map(|view| view.id.clone())).or_default();
+            changes.extend(open.advance(&current, &evaluation.undecided, labels, now));
+            all.extend(current);
+        };
+        for view in &views {
+            let settings = settings.get(&view.id).unwrap_or(&defaults);
+            let (recent, inspection) = (live.recent(&view.id), self.inspections().result(&view.id));
+            let observed = Observed {
+                view,
+                recent: &recent,
+                backups: backups.get(&view.id),
+                inspection: inspection.as_deref(),
+                operation: operations.iter().find(|operation| operation.cluster.as_ref() == Some(&view.id)),
+                thresholds: &settings.thresholds,
+                now,
+            };
+            add(Some(view), settings, evaluate(&observed));
+        }
+
+        let watched: HashSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
+        let is_watched = |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| watched.contains(id));
+        // An installation, for example, can pause before its cluster is registered.
+        let others = operations.iter().filter(|operation| !is_watched(&operation.cluster));
+        let mut findings: Vec<Finding> = others.filter_map(|operation| paused_operation(operation, now)).collect();
+        findings.extend(self.jobs.stopped().into_iter().map(stopped_job));
+        add(None, &defaults, Evaluation { findings, undecided: Vec::new() });
+
+        // The alerts of a removed cluster resolve.
+        incidents.retain(|cluster, open| {
+            let removed = cluster.is_some() && !is_watched(cluster);
+            if removed {
+                changes.extend(open.advance(&[], &[], &[], now));
+            }
+            !(removed && open.is_empty())
+        });
+        all.sort_by_key(|status| (Reverse(status.finding.severity), status.finding.code));
+        Ok((all, changes))
+    }
+}
+
+fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Finding, now: Timestamp) -> FindingStatus {
+    FindingStatus {
+        cluster: view.map(|view| view.id.clone()),
+        cluster_name: view.map(|view| view.name.clone()).unwrap_or_default(),
+        // Planned work does not make stale data acceptable.
+        silenced: finding.code != FindingCode::Unfenced && view.is_some_and(|view| view.silenced(now)),
+        dismissed: settings.dismisses(&finding),
+        finding,
+    }
+}
+
+/// Leaves out the job's error, which can name a cluster that the reader may not see.
+fn stopped_job((name, state): (String, &str)) -> Finding {
+    let evidence = format!("The job {state}. See the console's log for the cause.");
+    Finding::new(FindingCode::JobStopped, Severity::Warning, evidence).about(name)
+}

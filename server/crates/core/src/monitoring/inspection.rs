@@ -1,0 +1,144 @@
+//! The checks that are too costly for every poll: free disk space, certificates and drift. They change nothing.
+
+use super::Monitoring;
+use crate::error::{CoreError, chain};
+use futures::{StreamExt, future::join_all, stream};
+use quorate_domain::{
+    ClusterId, Timestamp,
+    cluster::{ClusterMemberRecord, ClusterRecord, ClusterView},
+    findings::{Disk, Inspection},
+};
+use quorate_remote::Command;
+use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout};
+
+const DISKS_EVERY: Duration = Duration::from_secs(60);
+/// For certificates and drift. Reading the configuration needs sudo, which hosts log.
+const FULL_EVERY: Duration = Duration::from_secs(15 * 60);
+const DEADLINE: Duration = Duration::from_secs(10);
+const CONCURRENCY: usize = 8;
+/// Bounds a run when many hosts time out. The clusters that waited longest come first.
+const PER_RUN: usize = 256;
+
+/// The latest result for each cluster.
+#[derive(Default)]
+pub(super) struct Inspections {
+    clusters: HashMap<ClusterId, Inspected>,
+    /// The time of the latest change to an operation that was taken into account.
+    operations_seen: Timestamp,
+}
+
+struct Inspected {
+    result: Arc<Inspection>,
+    at: Instant,
+    /// The time of the last full inspection; none if the next is due now.
+    full_at: Option<Instant>,
+}
+
+impl Inspections {
+    pub fn result(&self, cluster: &ClusterId) -> Option<Arc<Inspection>> {
+        self.clusters.get(cluster).map(|inspected| inspected.result.clone())
+    }
+
+    /// A user who looks at a cluster may just have changed its hosts, and should not wait for the next full inspection.
+    pub fn viewed(&mut self, cluster: &ClusterId) {
+        if let Some(inspected) = self.clusters.get_mut(cluster) {
+            inspected.full_at = inspected.full_at.filter(|at| at.elapsed() < DISKS_EVERY);
+        }
+    }
+
+    /// The clusters to inspect now, each with whether a full inspection is due. Forgets removed clusters.
+    fn due(
+        &mut self,
+        views: Vec<Arc<ClusterView>>,
+        changed: Vec<(ClusterId, Timestamp)>,
+    ) -> Vec<(Arc<ClusterView>, bool)> {
+        for (cluster, at) in changed {
+            self.operations_seen = self.operations_seen.max(at);
+            if let Some(inspected) = self.clusters.get_mut(&cluster) {
+                inspected.full_at = None;
+            }
+        }
+        self.clusters = views.iter().filter_map(|view| self.clusters.remove_entry(&view.id)).collect();
+        let mut due = Vec::new();
+        for view in views {
+            let last = self.clusters.get(&view.id);
+            // An operation changes certificates and configuration step by step.
+            let full = view.operation.is_none()
+                && last.and_then(|last| last.full_at).is_none_or(|at| at.elapsed() >= FULL_EVERY);
+            if full || last.is_some_and(|last| last.at.elapsed() >= DISKS_EVERY) {
+                due.push((last.map(|last| last.at), view, full));
+            }
+        }
+        due.sort_by_key(|(at, ..)| *at);
+        due.into_iter().take(PER_RUN).map(|(_, view, full)| (view, full)).collect()
+    }
+}
+
+impl Monitoring {
+    pub(super) async fn inspect_due(&self) -> Result<(), CoreError> {
+        let seen = self.inspections().operations_seen;
+        let changed = self.store.clusters_operated_after(seen).await?;
+        let due = self.inspections().due(self.live()?.views(), changed);
+        let inspections: Vec<_> = due.into_iter().map(|(view, full)| self.inspect(view, full)).collect();
+        let results: Vec<_> = stream::iter(inspections).buffer_unordered(CONCURRENCY).collect().await;
+        results.into_iter().collect()
+    }
+
+    /// A check that fails keeps its previous result: an unreachable member has a finding of its own.
+    async fn inspect(&self, view: Arc<ClusterView>, full: bool) -> Result<(), CoreError> {
+        let Some(record) = self.store.cluster(&view.id).await? else { return Ok(()) };
+        let previous = self.inspections().result(&record.id);
+        let mut result = previous.as_deref().cloned().unwrap_or_default();
+        result.check_restorable(&record);
+        let disks = join_all(record.members.iter().map(|member| timeout(DEADLINE, self.disk(member)))).await;
+        let known = |member: &ClusterMemberRecord| result.disks.iter().find(|disk| disk.member == member.name).cloned();
+        let disks = record.members.iter().zip(disks).filter_map(|(member, disk)| disk.ok().flatten().or(known(member)));
+        result.disks = disks.collect();
+        if full {
+            match self.pki.certificates_of(&record).await {
+                Ok(certificates) => result.set_certificates(&certificates),
+                Err(error) => tracing::warn!(cluster = record.name, error = chain(&error), "cannot read certificates"),
+            }
+            if view.tolerance.has_quorum() {
+                self.read_drift(&record, &mut result).await?;
+            }
+        }
+        let mut inspections = self.inspections();
+        let at = Instant::now();
+        let full_at = if full { Some(at) } else { inspections.clusters.get(&record.id).and_then(|last| last.full_at) };
+        inspections.clusters.insert(record.id, Inspected { result: Arc::new(result), at, full_at });
+        Ok(())
+    }
+
+    async fn disk(&self, member: &ClusterMemberRecord) -> Option<Disk> {
+        let host = member.host.as_ref().filter(|_| !member.data_dir.is_empty())?;
+        let host = self.hosts.connected(host).await.ok()?;
+        // Only a data directory below a private directory needs sudo.
+        for root in [false, true] {
+            let df = Command::new(["df", "--output=size,avail", "--block-size=1", "--", member.data_dir.as_str()]);
+            let output = host.run(df.root_if(root).deadline(DEADLINE)).await.ok()?;
+            let numbers: Vec<u64> = output.text().split_whitespace().filter_map(|word| word.parse().ok()).collect();
+            if let [size, free] = numbers[..] {
+                return Some(Disk { member: member.name.clone(), size, free });
+            }
+        }
+        None
+    }
+
+    async fn read_drift(&self, record: &ClusterRecord, result: &mut Inspection) -> Result<(), CoreError> {
+        if record.members.iter().all(|member| member.host.is_none()) {
+            result.drift.clear();
+            return Ok(());
+        }
+        let reading = Box::pin(self.operations.engine()?.configurations(&record.id));
+        if let Ok(Ok(members)) = timeout(DEADLINE * 3, reading).await {
+            result.repairable = members.iter().flat_map(|member| &member.drift).any(|drift| drift.repairable);
+            let drifted = members.into_iter().filter(|member| !member.drift.is_empty());
+            result.drift = drifted
+                .map(|member| (member.name, member.drift.into_iter().map(|drift| drift.what).collect()))
+                .collect();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,85 @@
+//! Alerts of a real cluster, with a clock that the test moves.
+
+use crate::snapshots::Stage;
+use quorate_core::{Actor, act};
+use quorate_domain::{
+    Problem, Scope,
+    findings::{Alert, AlertState, FindingCode},
+    fleet::NewMaintenance,
+};
+use quorate_testkit::{
+    etcd::PATIENCE,
+    until::{until, until_some},
+};
+
+/// Evaluates the findings now, `seconds` later by the console's clock, and returns all alerts.
+async fn alerts_after(stage: &Stage, seconds: i64) -> Vec<Alert> {
+    let console = &stage.console;
+    stage.clock.advance(seconds * 1000);
+    let tend = console.auth.permit::<act::TendClusters>(&Actor::cli(), stage.cluster()).await.expect("permit");
+    console.monitoring.change_settings(&tend, |_| {}).await.expect("an evaluation");
+    let view = console.auth.permit::<act::ViewClusters>(&Actor::cli(), Scope::Global).await.expect("permit");
+    console.monitoring.alerts(&view, AlertState::All, None, None, 100).await.expect("alerts")
+}
+
+async fn has_finding(stage: &Stage, code: FindingCode) -> bool {
+    let view = stage.console.auth.permit::<act::ViewClusters>(&Actor::cli(), stage.cluster()).await.expect("permit");
+    let findings = stage.console.monitoring.cluster_findings(&view).expect("findings");
+    findings.iter().any(|status| status.finding.code == code)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quorum_loss_gives_one_alert_after_the_maintenance_window_and_across_a_restart() {
+    let mut stage = Stage::raise(3, 0).await;
+    let tend = stage.console.auth.permit::<act::TendClusters>(&Actor::cli(), stage.cluster()).await.expect("permit");
+    let window =
+        NewMaintenance { from: None, until: stage.console.now().plus_millis(3_600_000), reason: "disks".into() };
+    stage.console.clusters.set_maintenance(&tend, window).await.expect("a window");
+    stage.etcd.member_mut(1).kill();
+    stage.etcd.member_mut(2).kill();
+    until(PATIENCE, "the quorum loss is found", async || has_finding(&stage, FindingCode::NoQuorum).await).await;
+    assert_eq!(alerts_after(&stage, 600).await, []);
+
+    stage.console.clusters.end_maintenance(&tend).await.expect("the end");
+    let alert = until_some(PATIENCE, "an alert fires", async || alerts_after(&stage, 1).await.pop()).await;
+    assert_eq!((alert.cluster_name.as_str(), alert.finding.code), ("orders", FindingCode::NoQuorum));
+    let metrics = stage.console.exposition(None).expect("metrics");
+    for name in ["quorate_finding", "quorate_alert_firing"] {
+        let line = format!("{name}{{cluster=\"orders\",code=\"no_quorum\",severity=\"critical\",subject=\"\"}} 1");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+
+    let mut stage = stage.again().await;
+    assert_eq!(alerts_after(&stage, 60).await, std::slice::from_ref(&alert));
+    until(PATIENCE, "the quorum loss is found again", async || has_finding(&stage, FindingCode::NoQuorum).await).await;
+    assert_eq!(alerts_after(&stage, 60).await, std::slice::from_ref(&alert));
+
+    stage.etcd.member_mut(1).run();
+    stage.etcd.member_mut(2).run();
+    stage.seen(3).await;
+    alerts_after(&stage, 0).await;
+    let alerts = alerts_after(&stage, 60).await;
+    assert_eq!(alerts, [Alert { resolved_at: Some(stage.console.now()), ..alert }]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_are_validated_and_survive_a_restart() {
+    let stage = Stage::raise(1, 0).await;
+    let tend = stage.console.auth.permit::<act::TendClusters>(&Actor::cli(), stage.cluster()).await.expect("permit");
+    let monitoring = &stage.console.monitoring;
+    let saved = monitoring.change_settings(&tend, |settings| settings.dismissed = vec![FindingCode::NoBackup; 2]).await;
+    let saved = saved.expect("saved");
+    assert_eq!(saved.dismissed, [FindingCode::NoBackup]);
+    let refused = monitoring.change_settings(&tend, |settings| settings.thresholds.quota_warning_percent = 90).await;
+    assert!(Problem::from(refused.expect_err("invalid")).message_for("thresholds.quota_critical_percent").is_some());
+
+    let stage = stage.again().await;
+    let view = stage.console.auth.permit::<act::ViewClusters>(&Actor::cli(), stage.cluster()).await.expect("permit");
+    assert_eq!(stage.console.monitoring.settings(&view).await.expect("settings"), saved);
+    until(PATIENCE, "the advice is listed", async || has_finding(&stage, FindingCode::NoBackup).await).await;
+    let findings = stage.console.monitoring.cluster_findings(&view).expect("findings");
+    assert!(
+        findings.iter().all(|status| status.dismissed == (status.finding.code == FindingCode::NoBackup)),
+        "{findings:?}"
+    );
+}

@@ -1,0 +1,140 @@
+//! Decides when findings become alerts, and when the alerts resolve.
+
+use super::{Alert, Finding, FindingCode as Code, FindingStatus};
+use crate::Timestamp;
+
+/// The seconds that a finding must last before its alert fires, and be absent before the alert resolves.
+fn delays(code: Code) -> (u64, u64) {
+    match code {
+        // Longer than a leader election.
+        Code::NoQuorum => (5, 3),
+        Code::Unreachable => (10, 3),
+        // Longer than a restart, and than the time between the hosts of one power loss.
+        Code::MemberDown => (20, 10),
+        Code::Corrupt | Code::NoSpace | Code::Unfenced => (3, 3),
+        Code::BackupFailed | Code::BackupOverdue | Code::DrillFailed | Code::DrillOverdue => (3, 3),
+        Code::QuotaUsage | Code::LowDisk | Code::CertificateExpiry | Code::FrequentElections => (15, 60),
+        // The user who started the operation may be about to retry it.
+        Code::OperationPaused => (30, 10),
+        Code::JobStopped => (120, 60),
+        Code::SlowFsync | Code::SlowCommit | Code::SlowPeers => (300, 300),
+        // Time to finish setting up a cluster that was just adopted.
+        Code::NotRestorable | Code::NoBackup | Code::Fragmentation | Code::Drift | Code::VersionIssues => (600, 10),
+    }
+}
+
+/// After a restart, the console needs this long to measure rates and latencies again.
+const WARM_UP_SECONDS: u64 = 15 * 60;
+
+fn needs_warm_up(code: Code) -> bool {
+    matches!(code, Code::QuotaUsage | Code::FrequentElections | Code::SlowFsync | Code::SlowCommit | Code::SlowPeers)
+}
+
+/// The findings of one incident. An outage can alternate between "unreachable" and "no quorum".
+fn same_incident(a: &Finding, b: &Finding) -> bool {
+    let family = |code| match code {
+        Code::Unreachable => Code::NoQuorum,
+        Code::BackupOverdue => Code::BackupFailed,
+        Code::DrillOverdue => Code::DrillFailed,
+        code => code,
+    };
+    family(a.code) == family(b.code) && a.subject == b.subject
+}
+
+struct Incident {
+    /// The finding that opened it.
+    finding: Finding,
+    /// When the finding was first seen; none if it was not seen since the console started.
+    since: Option<Timestamp>,
+    absent_since: Option<Timestamp>,
+    alert: Option<Alert>,
+}
+
+/// The open incidents of one cluster, or of the console.
+#[derive(Default)]
+pub struct Incidents(Vec<Incident>);
+
+impl Incidents {
+    /// Whether no incident is open.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The alerts that are firing.
+    pub fn firing(&self) -> impl Iterator<Item = &Alert> {
+        self.0.iter().filter_map(|incident| incident.alert.as_ref())
+    }
+
+    /// Returns the alerts that fire (with ID 0), rise in severity or resolve now. Each is returned again until it is passed to
+    /// [`Self::record`], so a failure to store it loses nothing.
+    pub fn advance(
+        &mut self,
+        current: &[FindingStatus],
+        undecided: &[Code],
+        labels: &[String],
+        now: Timestamp,
+    ) -> Vec<Alert> {
+        let current = || current.iter().filter(|status| status.needs_attention());
+        for FindingStatus { finding, .. } in current() {
+            if !self.0.iter().any(|incident| same_incident(&incident.finding, finding)) {
+                self.0.push(Incident { finding: finding.clone(), since: None, absent_since: None, alert: None });
+            }
+        }
+        let mut changes = Vec::new();
+        self.0.retain_mut(|incident| {
+            let status = current().find(|status| same_incident(&incident.finding, &status.finding));
+            if undecided.contains(&incident.finding.code) || status.is_some_and(|status| status.silenced) {
+                incident.absent_since = None;
+                return incident.alert.is_some();
+            }
+            match status {
+                Some(status) => changes.extend(incident.present(status, labels, now)),
+                None if incident.is_over(now) => {
+                    let Some(alert) = &incident.alert else { return false };
+                    changes.push(Alert { resolved_at: Some(now), ..alert.clone() });
+                }
+                None => {}
+            }
+            true
+        });
+        changes
+    }
+
+    /// Takes over a stored alert: a result of [`Self::advance`], or an alert that was firing when the console stopped.
+    pub fn record(&mut self, alert: Alert) {
+        let known = self.0.iter().position(|incident| same_incident(&incident.finding, &alert.finding));
+        let since = known.and_then(|index| self.0.swap_remove(index).since);
+        if alert.resolved_at.is_none() {
+            self.0.push(Incident { finding: alert.finding.clone(), since, absent_since: None, alert: Some(alert) });
+        }
+    }
+}
+
+impl Incident {
+    fn present(&mut self, status: &FindingStatus, labels: &[String], now: Timestamp) -> Option<Alert> {
+        let finding = &status.finding;
+        self.absent_since = None;
+        let lasted = now.since(*self.since.get_or_insert(now));
+        match &self.alert {
+            // Channels that only get critical alerts have not heard of this one yet.
+            Some(alert) => {
+                (finding.severity > alert.finding.severity).then(|| Alert { finding: finding.clone(), ..alert.clone() })
+            }
+            None => (lasted >= delays(finding.code).0 * 1000).then(|| Alert {
+                id: 0,
+                cluster: status.cluster.clone(),
+                cluster_name: status.cluster_name.clone(),
+                labels: labels.to_vec(),
+                finding: finding.clone(),
+                started_at: now,
+                resolved_at: None,
+            }),
+        }
+    }
+
+    fn is_over(&mut self, now: Timestamp) -> bool {
+        let code = self.finding.code;
+        let seconds = if self.since.is_none() && needs_warm_up(code) { WARM_UP_SECONDS } else { delays(code).1 };
+        now.since(*self.absent_since.get_or_insert(now)) >= seconds * 1000
+    }
+}

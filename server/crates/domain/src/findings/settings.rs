@@ -1,0 +1,110 @@
+//! A cluster's thresholds and dismissed findings.
+
+use super::{Finding, FindingCode, Severity};
+use crate::problem::FieldError;
+use serde::{Deserialize, Serialize};
+
+/// One threshold, for forms and validation.
+#[derive(Clone, Copy)]
+pub struct ThresholdField {
+    /// The JSON field.
+    pub name: &'static str,
+    /// The form label, with the unit.
+    pub label: &'static str,
+    /// The largest valid value. The smallest is 1.
+    pub max: u32,
+    /// Selects the value.
+    pub value: fn(&mut Thresholds) -> &mut u32,
+}
+
+macro_rules! thresholds {
+    ($($name:ident = $default:literal, $max:literal, $label:literal;)+) => {
+        /// The values at which findings appear. An omitted field has its default value.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+        #[serde(default, deny_unknown_fields)]
+        pub struct Thresholds {
+            $(#[doc = $label] pub $name: u32,)+
+        }
+
+        impl Default for Thresholds {
+            fn default() -> Self {
+                Self { $($name: $default,)+ }
+            }
+        }
+
+        impl Thresholds {
+            /// All thresholds.
+            pub const FIELDS: &[ThresholdField] =
+                &[$(ThresholdField { name: stringify!($name), label: $label, max: $max, value: |all| &mut all.$name },)+];
+        }
+    };
+}
+
+// The defaults follow etcd's monitoring mixin, except for quota use, where they follow OpenShift: 95% leaves no time to act.
+thresholds! {
+    quota_warning_percent = 75, 100, "Quota used, warning (%)";
+    quota_critical_percent = 85, 100, "Quota used, critical (%)";
+    quota_full_hours = 4, 720, "Time until the quota is full (hours)";
+    fragmentation_percent = 50, 100, "Fragmentation (%)";
+    fsync_millis = 500, 60_000, "WAL fsync p99 (ms)";
+    commit_millis = 250, 60_000, "Backend commit p99 (ms)";
+    peer_rtt_millis = 150, 60_000, "Peer round trip p99 (ms)";
+    elections_per_hour = 4, 1000, "Leader elections per hour";
+    disk_free_percent = 10, 100, "Free disk space (%)";
+    certificate_days = 30, 3650, "Time until a certificate expires (days)";
+}
+
+/// A cluster's settings for findings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct FindingSettings {
+    /// Thresholds.
+    pub thresholds: Thresholds,
+    /// Dismissed codes: any of `drift`, `fragmentation`, `no_backup`, `not_restorable` and `version_issues`.
+    pub dismissed: Vec<FindingCode>,
+}
+
+impl FindingSettings {
+    /// The invalid fields.
+    pub fn validate(&self) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        let mut thresholds = self.thresholds;
+        for field in Thresholds::FIELDS {
+            if !(1..=field.max).contains((field.value)(&mut thresholds)) {
+                let message = format!("Enter a whole number from 1 to {}", field.max);
+                errors.push(FieldError { field: format!("thresholds.{}", field.name), message });
+            }
+        }
+        if errors.is_empty() && thresholds.quota_critical_percent < thresholds.quota_warning_percent {
+            let message = "The critical threshold must not be lower than the warning threshold".into();
+            errors.push(FieldError { field: "thresholds.quota_critical_percent".into(), message });
+        }
+        if let Some(code) = self.dismissed.iter().find(|code| !code.dismissible()) {
+            let message =
+                format!("{} cannot be dismissed. Change its threshold or use a maintenance window", code.name());
+            errors.push(FieldError { field: "dismissed".into(), message });
+        }
+        errors
+    }
+
+    /// Whether `finding` is dismissed. A critical finding never is.
+    pub fn dismisses(&self, finding: &Finding) -> bool {
+        finding.severity < Severity::Critical && self.dismissed.contains(&finding.code)
+    }
+
+    /// The differences from the defaults, for the audit log.
+    pub fn summary(&self) -> String {
+        let (mut own, mut defaults) = (self.thresholds, Thresholds::default());
+        let mut parts = Vec::new();
+        for field in Thresholds::FIELDS {
+            let value = *(field.value)(&mut own);
+            if value != *(field.value)(&mut defaults) {
+                parts.push(format!("{}={value}", field.name));
+            }
+        }
+        parts.extend(self.dismissed.iter().map(|code| format!("{} dismissed", code.name())));
+        if parts.is_empty() { "defaults".to_owned() } else { parts.join(", ") }
+    }
+}

@@ -1,0 +1,101 @@
+//! Findings, their settings, and alerts.
+
+use crate::{
+    api::{
+        caller::{Body, Caller, Id, Params},
+        problem::ApiProblem,
+    },
+    state::AppState,
+};
+use axum::{Json, extract::State};
+use quorate_core::permit::act;
+use quorate_domain::{
+    ClusterId, Scope,
+    findings::{Alert, AlertState, FindingSettings, FindingStatus},
+};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+/// List findings
+///
+/// Returns the current findings of the console and of all clusters, worst first.
+#[utoipa::path(get, path = "/api/v1/findings", tag = "monitoring", responses((status = 200, body = Vec<FindingStatus>)))]
+pub async fn list_findings(
+    State(state): State<AppState>,
+    caller: Caller,
+) -> Result<Json<Vec<FindingStatus>>, ApiProblem> {
+    let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
+    Ok(Json(state.console.monitoring.findings(&permit)))
+}
+
+/// List a cluster's findings
+///
+/// Sorted worst first.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/findings", tag = "monitoring", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = Vec<FindingStatus>)))]
+pub async fn list_cluster_findings(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<Vec<FindingStatus>>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.monitoring.cluster_findings(&permit)?))
+}
+
+/// Get a cluster's thresholds and dismissed findings
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/finding-settings", tag = "monitoring", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = FindingSettings)))]
+pub async fn get_finding_settings(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<FindingSettings>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.monitoring.settings(&permit).await?))
+}
+
+/// Replace a cluster's thresholds and dismissed findings
+///
+/// An omitted field returns to its default.
+#[utoipa::path(put, path = "/api/v1/clusters/{id}/finding-settings", tag = "monitoring", params(("id" = ClusterId, Path)),
+    request_body = FindingSettings, responses((status = 200, body = FindingSettings)))]
+pub async fn set_finding_settings(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+    Body(new): Body<FindingSettings>,
+) -> Result<Json<FindingSettings>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.monitoring.change_settings(&permit, |settings| *settings = new).await?))
+}
+
+/// Which alerts.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct AlertQuery {
+    /// Which alerts to return; `firing` by default.
+    #[serde(default)]
+    #[param(inline)]
+    pub state: AlertState,
+    /// Return only alerts of this cluster.
+    pub cluster: Option<ClusterId>,
+    /// ID of the last alert on the previous page.
+    pub before: Option<i64>,
+    /// Page size: 100 by default, at most 1000.
+    pub limit: Option<u32>,
+}
+
+/// List alerts
+///
+/// Sorted newest first. Resolved alerts are kept for 90 days.
+#[utoipa::path(get, path = "/api/v1/alerts", tag = "monitoring", params(AlertQuery),
+    responses((status = 200, body = Vec<Alert>)))]
+pub async fn list_alerts(
+    State(app): State<AppState>,
+    caller: Caller,
+    Params(query): Params<AlertQuery>,
+) -> Result<Json<Vec<Alert>>, ApiProblem> {
+    let permit = caller.permit::<act::ViewClusters>(&app.console).await?;
+    let AlertQuery { state, cluster, before, limit } = query;
+    Ok(Json(app.console.monitoring.alerts(&permit, state, cluster.as_ref(), before, limit.unwrap_or(100)).await?))
+}
