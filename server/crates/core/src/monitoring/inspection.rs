@@ -24,7 +24,7 @@ const PER_RUN: usize = 256;
 #[derive(Default)]
 pub(super) struct Inspections {
     clusters: HashMap<ClusterId, Inspected>,
-    /// The time of the latest change to an operation that was taken into account.
+    /// The end of the latest operation that was taken into account.
     operations_seen: Timestamp,
 }
 
@@ -63,9 +63,7 @@ impl Inspections {
         let mut due = Vec::new();
         for view in views {
             let last = self.clusters.get(&view.id);
-            // An operation changes certificates and configuration step by step.
-            let full = view.operation.is_none()
-                && last.and_then(|last| last.full_at).is_none_or(|at| at.elapsed() >= FULL_EVERY);
+            let full = last.and_then(|last| last.full_at).is_none_or(|at| at.elapsed() >= FULL_EVERY);
             if full || last.is_some_and(|last| last.at.elapsed() >= DISKS_EVERY) {
                 due.push((last.map(|last| last.at), view, full));
             }
@@ -100,7 +98,8 @@ impl Monitoring {
                 Ok(certificates) => result.set_certificates(&certificates),
                 Err(error) => tracing::warn!(cluster = record.name, error = chain(&error), "cannot read certificates"),
             }
-            if view.tolerance.has_quorum() {
+            // An operation changes the configuration one member at a time.
+            if view.tolerance.has_quorum() && view.operation.is_none() {
                 self.read_drift(&record, &mut result).await?;
             }
         }

@@ -100,13 +100,15 @@ impl Store {
         self.reader().all(query, READING).await?.iter().map(summary).collect()
     }
 
-    /// The cluster and time of each operation that changed after `after`.
+    /// The cluster and time of each operation that ended after `after`.
     ///
     /// # Errors
     /// The database failed.
     pub async fn clusters_operated_after(&self, after: Timestamp) -> Result<Vec<(ClusterId, Timestamp)>> {
-        let query =
-            sqlx::query("SELECT cluster, updated_at FROM operations WHERE updated_at > ? AND cluster IS NOT NULL");
+        let query = sqlx::query(
+            "SELECT cluster, updated_at FROM operations WHERE updated_at > ? AND cluster IS NOT NULL
+                 AND state IN ('done', 'unwound', 'handed_over')",
+        );
         let rows = self.reader().all(query.bind(after.0), READING).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.at("updated_at")?))).collect()
     }
