@@ -6,8 +6,6 @@ mod connect;
 mod roles;
 mod users;
 
-pub(super) use certificates::overview_warning;
-
 use super::below_head;
 use crate::{
     components::{dialog::open_while, sure::Sure, task::Task, toast::Toasts},
