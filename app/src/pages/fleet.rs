@@ -57,7 +57,7 @@ pub(crate) fn Fleet() -> AnyView {
         let (filter, page) =
             query.with_untracked(|query| (query.get("q").unwrap_or_default(), page_number(query.get_str("page"))));
         async move {
-            let page = rpc::fleet::fleet_page(filter, None, page).await?;
+            let page = rpc::fleet::list_clusters(filter, None, page).await?;
             Ok((page, rpc::fleet::saved_filters().await?, rpc::findings::fleet_findings().await?))
         }
     });
@@ -141,7 +141,7 @@ fn keep_current(listing: RwSignal<Listing>, wanted: RwSignal<String>, sort: RwSi
     let selection = move || Some((wanted.try_get_untracked()?, sort.try_get_untracked()?, page.try_get_untracked()?));
     let reload = move || async move {
         let Some(asked) = selection() else { return };
-        let answer = rpc::fleet::fleet_page(asked.0.clone(), asked.1, asked.2).await;
+        let answer = rpc::fleet::list_clusters(asked.0.clone(), asked.1, asked.2).await;
         if let Some(page) = answer.ok().filter(|_| selection() == Some(asked)) {
             listing.set(seeded(live, page));
         }

@@ -35,8 +35,8 @@ pub(crate) struct FleetPage {
 }
 
 /// One page of the clusters that match a filter. `sort` is a column and whether it descends.
-#[server(prefix = "/rpc", endpoint = "fleet_page", protocol = Wire)]
-pub(crate) async fn fleet_page(
+#[server(prefix = "/rpc", endpoint = "list_clusters", protocol = Wire)]
+pub(crate) async fn list_clusters(
     filter: String,
     sort: Option<(usize, bool)>,
     page: usize,
@@ -68,8 +68,8 @@ pub(crate) struct Charts {
 }
 
 /// The metric history of a cluster.
-#[server(prefix = "/rpc", endpoint = "charts", protocol = Wire)]
-pub(crate) async fn charts(id: ClusterId, range: MetricRange) -> Result<Charts, AppError> {
+#[server(prefix = "/rpc", endpoint = "cluster_charts", protocol = Wire)]
+pub(crate) async fn cluster_charts(id: ClusterId, range: MetricRange) -> Result<Charts, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     let history = console.history.metrics(&permit, range).await?;
     Ok(Charts { json: serde_json::to_string(&history).unwrap_or_default(), marks: history.marks })

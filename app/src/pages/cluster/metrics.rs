@@ -38,7 +38,7 @@ pub(crate) fn Metrics() -> AnyView {
         let (id, range) = key.split_once(' ').unwrap_or_default();
         let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
         let range = RANGES.iter().find(|(_, name, _)| *name == range).map_or(MetricRange::Hour, |known| known.0);
-        Ok((rpc::clusters::cluster(id.clone()).await?, range, rpc::fleet::charts(id, range).await?))
+        Ok((rpc::clusters::cluster(id.clone()).await?, range, rpc::fleet::cluster_charts(id, range).await?))
     });
     load(data, |(page, range, charts)| {
         let id = page.view.id.clone();
@@ -108,7 +108,7 @@ async fn refresh(id: ClusterId, range: MetricRange, live: Live, charts: RwSignal
             return;
         }
         if !live.quiet()
-            && let Ok(new) = rpc::fleet::charts(id.clone(), range).await
+            && let Ok(new) = rpc::fleet::cluster_charts(id.clone(), range).await
         {
             let _ = charts.try_set(new);
         }

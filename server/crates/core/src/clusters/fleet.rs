@@ -7,7 +7,7 @@ use crate::{
     permit::{Permit, act},
 };
 use quorate_domain::{
-    ClusterId, Problem, ProblemKind,
+    ClusterId, HostId, Problem, ProblemKind,
     cluster::{ClusterRecord, ClusterView},
     fleet::{ClusterNotes, Filter, SavedFilter, searched, tidy_labels},
     trend::Trend,
@@ -53,6 +53,14 @@ impl Clusters {
             });
         }
         Ok((views, total))
+    }
+
+    /// The names of all hosts.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn host_names(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<(HostId, String)>, CoreError> {
+        Ok(self.store.host_names().await?)
     }
 
     /// Replaces the labels of the permit's cluster, and answers them as they are kept.
