@@ -11,7 +11,7 @@ use quorate_domain::{
 };
 
 /// The most urgent findings of all clusters.
-#[server(prefix = "/rpc", endpoint = "fleet_findings", protocol = Wire)]
+#[server(prefix = "/rpc", name = LoadFleetFindings, endpoint = "fleet_findings", protocol = Wire)]
 pub(crate) async fn fleet_findings() -> Result<FleetFindings, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
     Ok(console.monitoring.fleet_findings(&permit))
@@ -37,8 +37,8 @@ pub(crate) async fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed:
 }
 
 /// A cluster's thresholds.
-#[server(prefix = "/rpc", endpoint = "thresholds", protocol = Wire)]
-pub(crate) async fn thresholds(id: ClusterId) -> Result<Thresholds, AppError> {
+#[server(prefix = "/rpc", endpoint = "cluster_thresholds", protocol = Wire)]
+pub(crate) async fn cluster_thresholds(id: ClusterId) -> Result<Thresholds, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.monitoring.settings(&permit).await?.thresholds)
 }

@@ -38,7 +38,7 @@ pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyVie
     Effect::new(move |_| {
         untrack(|| {
             task.run(move || {
-                let loading = rpc::findings::thresholds(id.get_value());
+                let loading = rpc::findings::cluster_thresholds(id.get_value());
                 async move { loading.await.map(fill) }
             });
         });
