@@ -83,6 +83,8 @@ impl Cluster {
 
     /// Changes a value in the victim's database file, and returns its data directory.
     async fn alter_database(&self) -> String {
+        // etcd 3.4 cannot run its own check at the compact revision.
+        self.site.etcdctl(0, "put later yes").await;
         let script = format!(
             "set -e; db=$(ls -l /proc/$(pgrep -x etcd)/fd | grep -o '/.*/member/snap/db$' | head -n 1)
              systemctl stop etcd; grep -qa {ORIGINAL} $db; LC_ALL=C sed -i s/{ORIGINAL}/{ALTERED}/g $db
