@@ -14,7 +14,7 @@ use quorate_domain::{
 
 /// The largest and most written prefixes, read from etcd now.
 #[server(prefix = "/rpc", endpoint = "key_usage", protocol = Wire)]
-pub(crate) async fn key_usage(id: ClusterId) -> Result<KeyUsage, AppError> {
+pub(crate) async fn get_key_usage(id: ClusterId) -> Result<KeyUsage, AppError> {
     let (console, permit) = permitted_in::<act::ViewKeys>(Scope::Cluster(id)).await?;
     Ok(console.keys.key_usage(&permit).await?)
 }
@@ -28,7 +28,7 @@ pub(crate) async fn consistency_check(id: ClusterId) -> Result<ConsistencyReport
 
 /// The defragmentation schedule, if there is one.
 #[server(prefix = "/rpc", endpoint = "defrag_schedule", protocol = Wire)]
-pub(crate) async fn defrag_schedule(id: ClusterId) -> Result<Option<DefragSchedule>, AppError> {
+pub(crate) async fn get_defrag_schedule(id: ClusterId) -> Result<Option<DefragSchedule>, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.operations.defrag_schedule(&permit).await?)
 }

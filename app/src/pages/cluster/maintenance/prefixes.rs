@@ -29,7 +29,7 @@ pub(super) fn panel(view: &ClusterSignal) -> AnyView {
     let (usage, task) = (RwSignal::new(None::<KeyUsage>), Task::new());
     let scan = Callback::new(move |()| {
         task.run(move || async move {
-            let _ = usage.try_set(Some(rpc::maintenance::key_usage(id.get_value()).await?));
+            let _ = usage.try_set(Some(rpc::maintenance::get_key_usage(id.get_value()).await?));
             Ok(())
         });
     });

@@ -29,7 +29,7 @@ use quorate_domain::{
 type Stored = Fetched<Option<DefragSchedule>>;
 
 pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
-    let stored: Stored = Fetched::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::defrag_schedule);
+    let stored: Stored = Fetched::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::get_defrag_schedule);
     let exists = memo(move || stored.value.with(|value| value.as_ref().map(Option::is_some)));
     let (editing, deleting, task) = (RwSignal::new(false), RwSignal::new(false), Task::new());
     let opens = move |label: &'static str, dialog: RwSignal<bool>| {
