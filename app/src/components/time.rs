@@ -16,11 +16,6 @@ pub(crate) fn age(at: Timestamp) -> AnyView {
     time_tag(at, |at, now| format::age(now.since(at)))
 }
 
-/// The time since `at` for use after "for": at least "1 s", never "now".
-pub(crate) fn elapsed(at: Timestamp) -> AnyView {
-    time_tag(at, |at, now| format::age(now.since(at).max(1000)))
-}
-
 /// "in 4 min", exact on hover.
 pub(crate) fn until(at: Timestamp) -> AnyView {
     time_tag(at, |at, now| format::until(at.since(now)))
