@@ -1,6 +1,7 @@
 //! The campaign's verdicts. They come from etcd and systemd, never from the console.
 
 use crate::lab::PATIENCE;
+use quorate_core::clock::{Clock, SystemClock};
 use quorate_etcd::{Consistency, MemberClient, MemberEndpoint, Range, RangeEnd};
 use quorate_testkit::{
     lab::{Lab, LabHost},
@@ -9,7 +10,7 @@ use quorate_testkit::{
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 use tokio::{task::JoinHandle, time::sleep};
 
@@ -20,7 +21,7 @@ const REACTION: f64 = 4.0;
 
 /// Seconds since the epoch. All lab hosts share this machine's clock.
 pub(super) fn now() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970").as_secs_f64()
+    SystemClock.now().0 as f64 / 1000.0
 }
 
 fn client(host: &LabHost) -> MemberClient {
