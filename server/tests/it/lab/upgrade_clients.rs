@@ -55,7 +55,7 @@ async fn a_live_v2_key_stops_the_upgrade_and_a_deleted_one_is_cleaned_up() {
     assert_all_run(&cluster, 1, ETCD_3_6).await;
     let file = cluster.on_first("cat /etc/etcd/etcd.conf").await;
     assert!(file.contains("\ncorrupt-check-time: 3600000000000\n"), "{file}");
-    assert!(!file.contains("v2") && !file.contains("snapshot-count"), "{file}");
+    assert!(!file.contains("v2") && file.contains("snapshot-count: 100000\n"), "{file}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
