@@ -8,7 +8,7 @@ import { expectOutcome, logIn, open, shotsWideAndNarrow } from "./steps";
 test("sizes, prefixes, the schedule, the consistency check and a compaction", async ({ page, console: server, cluster, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/rpc/set_defrag_schedule"));
   const etcdctl = (args: string, input?: Buffer) => onHost(cluster.hosts[0].number, `etcdctl ${args}`, input);
-  etcdctl("put /registry/services/web", readFileSync(`${TOP}server/crates/keys/tests/kubernetes/core.v1.Service.pb`));
+  etcdctl("put /registry/services/web", readFileSync(`${TOP}server/crates/keys/tests/kubernetes/service.pb`));
   const region = (name: string) => page.getByRole("region", { name, exact: true });
   await logIn(page, server.logins.operator);
   await open(page, `/clusters/${cluster.id}`);

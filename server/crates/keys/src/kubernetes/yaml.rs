@@ -126,7 +126,7 @@ mod tests {
     };
     use std::{fs, path::Path};
 
-    const SERVICE: &[u8] = include_bytes!("../../tests/kubernetes/core.v1.Service.pb");
+    const SERVICE: &[u8] = include_bytes!("../../tests/kubernetes/service.pb");
 
     fn stored(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
         let type_meta = Some(TypeMeta { api_version: api_version.into(), kind: kind.into() });
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fixtures_of_kubernetes_decode_to_their_published_yaml() {
+    fn stored_objects_decode_to_what_kube_apiserver_served() {
         let parse = |text: &str| yaml_serde::from_str::<Json>(text).expect("YAML");
         let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kubernetes")).expect("fixtures");
         let mut files: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
@@ -148,10 +148,10 @@ mod tests {
         let mut different = Vec::new();
         for path in files {
             let decoded = yaml(&fs::read(&path).expect("protobuf")).map(|text| parse(&text)).unwrap_or_default();
-            let published = parse(&fs::read_to_string(path.with_extension("yaml")).expect("YAML"));
-            let lines = diff(published.to_string().as_bytes(), decoded.to_string().as_bytes()).lines;
+            let served = parse(&fs::read_to_string(path.with_extension("yaml")).expect("YAML"));
+            let lines = diff(served.to_string().as_bytes(), decoded.to_string().as_bytes()).lines;
             let changed: Vec<_> = lines.into_iter().filter(|line| line.change != DiffChange::Same).take(6).collect();
-            if decoded != published {
+            if decoded != served {
                 different.push(format!("{}: {changed:?}", path.display()));
             }
         }
