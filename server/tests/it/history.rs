@@ -29,7 +29,7 @@ async fn members_are_sampled_without_a_browser_and_missing_data_is_null() {
         assert!(marks.iter().any(|mark| mark["operation"].is_string()), "the adoption is marked: {marks:?}");
     }
     let (status, problem) = outcome(keys.asked(Role::Viewer, Method::GET, "/metrics", &[("range", "1y")])).await;
-    assert!(status.is_client_error() && problem.to_string().contains("30d"), "{status} {problem}");
+    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
     let unknown = outcome(keys.request(Role::Viewer, Method::GET, "/clusters/c-none/metrics")).await;
     assert_eq!(unknown.0, StatusCode::NOT_FOUND);
 }

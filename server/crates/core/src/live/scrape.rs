@@ -164,7 +164,8 @@ mod tests {
         assert!(!before.wal.is_empty() && !before.backend.is_empty(), "{before:?}");
         until(PATIENCE, "a write is counted", async || {
             client.canary_put(b"/canary", b"x", CALL).await.expect("put");
-            read().await.latencies(&before)[0].is_some_and(|micros| micros > 0)
+            // The test cluster skips WAL fsyncs, so only commits are measured.
+            read().await.latencies(&before)[1].is_some_and(|micros| micros > 0)
         })
         .await;
         let written = read().await;
