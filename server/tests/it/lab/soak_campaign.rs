@@ -70,6 +70,10 @@ impl Campaign {
         if matches!(kind, "remove_member" | "replace_member") {
             let leaving = self.members.remove(self.random.random_range(0..self.members.len()));
             params["member"] = json!(self.cluster.member_id(&self.host(leaving)).await);
+            if kind == "replace_member" {
+                self.cluster.site.lab.exec(&self.host(leaving), "systemctl stop etcd").await;
+                self.cluster.voters(2, 3).await;
+            }
         }
         let new = spare.map(|index| json!({"host": self.cluster.site.ids[index]}));
         match kind {
@@ -178,6 +182,8 @@ impl Campaign {
         let mut involved = [before.clone(), self.members.clone()].concat();
         involved.sort_unstable();
         involved.dedup();
+        // A replacement starts with one member down, so the cluster cannot lose another.
+        involved.retain(|index| kind != "replace_member" || !before.contains(index));
         let victim = *involved.choose(&mut self.random).expect("hosts");
         let victim = self.host(victim);
         eprintln!("round {round}: {kind}, {fault:?} on {}, to etcd {}", victim.name, LINES[self.line]);
