@@ -104,7 +104,7 @@ async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
 
     app.post(&format!("/operations/{operation}/undo"), json!({})).await;
     let ended = app.rest(&operation, PATIENCE).await;
-    assert_eq!((text(&ended["summary"]["state"]).as_str(), changed().await), ("undone", 0), "{}", ended["summary"]);
+    assert_eq!((text(&ended["summary"]["state"]).as_str(), changed().await), ("unwound", 0), "{}", ended["summary"]);
     cluster.healthy(3).await;
 }
 
