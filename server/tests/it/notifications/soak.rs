@@ -156,7 +156,7 @@ async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
     let app = console(dir.path(), &etcd).await;
     assert_eq!(app.get("/prometheus/targets?filter=env=test").await, json!([]));
     let discovery = json!({
-        "url": app.url("/api/v1/prometheus/targets"), "refresh_interval": "1s", "authorization": {"credentials": app.token()},
+        "url": app.url("/api/v1/prometheus/targets"), "refresh_interval": "1s", "authorization": {"type": "Bearer", "credentials": app.token()},
     });
     let config = json!({
         "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
