@@ -11,7 +11,7 @@ mod survey;
 pub(crate) use blueprint::{Blueprint, Directory};
 pub(crate) use lanes::{Provision, Site};
 pub(crate) use reach::{End, client_way, peer_way};
-pub(crate) use release::{Resolved, resolve};
+pub(crate) use release::{Recipient, Resolved, resolve, resolve_archives};
 pub(crate) use survey::{Survey, Surveyed, gather, look, own_address, ownership};
 
 use crate::{context::Planner, error::PlanError, plan::Login};

@@ -35,7 +35,7 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
     }
     super::token(planner, &mut params.token)?;
     let scene = PlanningContext::look(planner, &params.cluster).await?;
-    let nodes = match nodes::inspect(planner, &scene).await {
+    let nodes = match nodes::inspect(&scene).await {
         Ok(nodes) => nodes,
         Err(failed) => {
             let mut plan = empty_plan(kind, &scene, &params)?;

@@ -38,16 +38,35 @@ impl Resolved {
 
 /// Finds the digests of all architectures among the hosts.
 pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved {
-    let mut resolved = Resolved::default();
     if params.source == BinarySource::Package {
-        resolved.warnings = about_packages(survey);
+        return Resolved { warnings: about_packages(survey), ..Resolved::default() };
     }
     if !params.source.brings_archive() {
-        return resolved;
+        return Resolved::default();
     }
+    let reached = survey.hosts.iter().filter_map(|seen| Some((seen.connection.as_deref(), seen.facts.as_ref().ok()?)));
+    let recipients = reached.map(|(host, facts)| Recipient {
+        host,
+        arch: facts.arch,
+        needs_archive: facts.etcd.binary_version != Some(params.version),
+    });
+    resolve_archives(params, recipients.collect()).await
+}
+
+/// A host that gets a release.
+pub(crate) struct Recipient<'a> {
+    pub host: Option<&'a Host>,
+    pub arch: Option<Arch>,
+    /// False if the host already has this version.
+    pub needs_archive: bool,
+}
+
+/// Like [`resolve`], for a source that is an archive.
+pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipient<'_>>) -> Resolved {
+    let mut resolved = Resolved::default();
     // A shipped digest says nothing about whether the hosts can download the archive, so every host is probed.
-    let probes = if params.source == BinarySource::Push { Vec::new() } else { probe_hosts(params, survey).await };
-    let mut archs: Vec<Arch> = survey.hosts.iter().filter_map(|s| s.facts.as_ref().ok()?.arch).collect();
+    let probes = if params.source == BinarySource::Push { Vec::new() } else { probe_hosts(params, &hosts).await };
+    let mut archs: Vec<Arch> = hosts.iter().filter_map(|host| host.arch).collect();
     archs.sort_by_key(|a| a.release_name());
     archs.dedup();
     for arch in archs {
@@ -146,11 +165,10 @@ impl Probe {
     }
 }
 
-async fn probe_hosts(params: &InstallParams, survey: &Survey) -> Vec<Probe> {
+async fn probe_hosts(params: &InstallParams, hosts: &[Recipient<'_>]) -> Vec<Probe> {
     let url = &releases::sums_url(&params.download_url, params.version);
-    let reachable = survey.hosts.iter().filter_map(|seen| Some((seen.connection.as_ref()?, seen.facts.as_ref().ok()?)));
-    let probes = reachable.map(|(host, facts)| async move {
-        let needs_archive = facts.etcd.binary_version != Some(params.version);
+    let reachable = hosts.iter().filter_map(|recipient| Some((recipient.host?, recipient.needs_archive)));
+    let probes = reachable.map(|(host, needs_archive)| async move {
         Probe { host: host.name().to_owned(), needs_archive, sums: download_sums(host, url).await }
     });
     join_all(probes).await

@@ -2,23 +2,45 @@
 
 use crate::{
     config::MemberConfig,
-    context::Planner,
     effect::Place,
     membership::{PlanningContext, Seat},
 };
-use futures::future::{join, join_all};
+use futures::future::join_all;
 use quorate_domain::{
-    host::{HostFacts, USUAL_DATA_DIR},
-    install::{BIN_DIR, Footprint},
     packages::Packages,
     plan::{Check, Verdict},
-    version::Version,
+    version::{Arch, Version},
     words::bytes,
 };
-use quorate_remote::{facts, packages};
+use quorate_remote::{Command, Host, RemoteError, packages};
+use std::time::Duration;
 
 /// The space for one staged release.
 const RELEASE_BYTES: u64 = 100 << 20;
+
+/// Inspects the host of the etcd at `$1`.
+const PROBE: &str = r#"echo "machine: $(uname -m)"
+echo "free: $(($(stat -f -c '%a*%S' -- "${1%/*}")))"
+command -v tar >/dev/null && command -v gzip >/dev/null && echo tar
+"$1" --version </dev/null
+case $1 in /usr/bin/* | /bin/*)
+  { dpkg-query --show --showformat '${db:Status-Abbrev}\n' etcd-server etcd | grep -q '^.i' || rpm --quiet --query etcd; } 2>/dev/null &&
+    echo packaged ;;
+esac
+true"#;
+
+/// What a member's host reports.
+#[derive(Default)]
+pub(super) struct Facts {
+    pub arch: Option<Arch>,
+    /// Free bytes next to etcd.
+    pub free: u64,
+    pub tar: bool,
+    /// The version of the binary on disk.
+    pub installed: Option<Version>,
+    /// Set only if etcd belongs to a package.
+    pub packages: Option<Packages>,
+}
 
 /// A healthy member whose host and configuration the console manages.
 pub(super) struct Node<'a> {
@@ -26,17 +48,16 @@ pub(super) struct Node<'a> {
     pub place: Place,
     pub config: &'a MemberConfig,
     pub running: Version,
-    /// `packages` is set only if the member's etcd belongs to a package.
-    pub facts: HostFacts,
+    pub facts: Facts,
 }
 
 /// All members, by name.
 ///
 /// # Errors
 /// The failed checks. Empty if the cluster has no confirmed member list, which the common checks report.
-pub(super) async fn inspect<'a>(planner: &Planner, scene: &'a PlanningContext) -> Result<Vec<Node<'a>>, Vec<Check>> {
+pub(super) async fn inspect(scene: &PlanningContext) -> Result<Vec<Node<'_>>, Vec<Check>> {
     let (mut nodes, mut failed) = (Vec::new(), Vec::new());
-    let results = join_all(scene.seats.iter().map(|seat| node(planner, scene, seat))).await;
+    let results = join_all(scene.seats.iter().map(|seat| node(scene, seat))).await;
     for (seat, result) in scene.seats.iter().zip(results) {
         match result {
             Ok(node) => nodes.push(node),
@@ -50,7 +71,7 @@ pub(super) async fn inspect<'a>(planner: &Planner, scene: &'a PlanningContext) -
     if failed.is_empty() && !nodes.is_empty() { Ok(nodes) } else { Err(failed) }
 }
 
-async fn node<'a>(planner: &Planner, scene: &PlanningContext, seat: &'a Seat) -> Result<Node<'a>, String> {
+async fn node<'a>(scene: &PlanningContext, seat: &'a Seat) -> Result<Node<'a>, String> {
     let (seen, id) = (scene.seen.as_ref().map_err(String::clone)?, seat.listed.id);
     let Some(answer) = seen.answers.get(&id).filter(|_| seat.standing.healthy) else {
         return Err(seen.silent.get(&id).map_or("not following the leader", String::as_str).to_owned());
@@ -61,28 +82,32 @@ async fn node<'a>(planner: &Planner, scene: &PlanningContext, seat: &'a Seat) ->
         return Err("listen-client-http-urls is set, so the client URL does not serve /version".into());
     }
     let (place, host) = seat.place().zip(seat.connection.as_ref()).ok_or("host not registered")?;
-    let bin_dir = config.binary.rsplit_once('/').map_or("", |(directory, _)| directory).to_owned();
-    let in_package_directory = [BIN_DIR, "/bin"].contains(&bin_dir.as_str());
-    let footprint = Footprint { bin_dir, unit: config.unit.clone(), ..Footprint::new(USUAL_DATA_DIR) };
-    let look = async { if in_package_directory { packages::look(host).await } else { Ok(None) } };
-    let (facts, packages) = join(facts::gather_for(host, &footprint, &[], planner.inventory.now()), look).await;
-    let installed = |packages: &Packages| {
-        packages.packages.iter().any(|package| package.installed.is_some() && package.name != "etcd-client")
-    };
-    let packages = packages.map_err(|error| error.to_string())?.filter(installed);
-    let facts = HostFacts { packages, ..facts.map_err(|error| error.to_string())? };
+    let facts = facts(host, &config.binary).await.map_err(|error| error.to_string())?;
     Ok(Node { seat, place, config, running, facts })
+}
+
+async fn facts(host: &Host, binary: &str) -> Result<Facts, RemoteError> {
+    let output = host.run_ok(Command::script(PROBE, &[binary]).root().deadline(Duration::from_secs(20))).await?;
+    let text = output.text();
+    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+    Ok(Facts {
+        arch: field("machine: ").and_then(Arch::from_uname),
+        free: field("free: ").and_then(|free| free.parse().ok()).unwrap_or(0),
+        tar: field("tar").is_some(),
+        installed: field("etcd Version: ").and_then(|version| version.parse().ok()),
+        packages: if field("packaged").is_some() { packages::look(host).await? } else { None },
+    })
 }
 
 impl Node<'_> {
     /// Whether the host can stage this many releases and restore the running one.
     pub fn checks(&self, releases: usize) -> Vec<Check> {
         let (name, binary) = (self.seat.name(), &self.config.binary);
-        let (free, needed) = (self.facts.bin_free.0, RELEASE_BYTES * releases as u64);
+        let (free, needed) = (self.facts.free, RELEASE_BYTES * releases as u64);
         let verdict = if free < needed { Verdict::Fail } else { Verdict::Pass };
         let answer = format!("{} free next to {binary}, {} required", bytes(free), bytes(needed));
         let mut checks = vec![Check::new("staging_space", &name, verdict, answer, "Free some space on the host")];
-        if let Some(installed) = self.facts.etcd.binary_version.filter(|installed| *installed != self.running) {
+        if let Some(installed) = self.facts.installed.filter(|installed| *installed != self.running) {
             let answer = format!("the member runs etcd {}, but {binary} is {installed}", self.running);
             let advice = format!("A rollback starts the member on etcd {installed}");
             checks.push(Check::new("installed_binary", &name, Verdict::Warn, answer, advice));

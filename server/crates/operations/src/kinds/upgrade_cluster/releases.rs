@@ -3,12 +3,11 @@
 use super::nodes::Node;
 use crate::{
     error::PlanError,
-    provision::{Blueprint, Resolved, Survey, Surveyed, resolve},
+    provision::{Recipient, Resolved, resolve_archives},
     steps::{Part, staging::Stage},
 };
 use futures::future::join_all;
 use quorate_domain::{
-    host::USUAL_DATA_DIR,
     install::{BinarySource, InstallParams},
     packages::{PackageManager, Packages, Pinned, shared_releases},
     plan::{Check, Verdict},
@@ -116,13 +115,10 @@ fn packages(nodes: &[Node], path: &[Version]) -> Releases {
 }
 
 async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, base_url: &str) -> Releases {
-    let mut survey = Survey::default();
-    survey.hosts.extend(nodes.iter().map(|node| Surveyed {
-        connection: node.seat.connection.clone(),
-        facts: Ok(node.facts.clone()),
-        blueprint: Blueprint::standard(USUAL_DATA_DIR),
-        ownership: BTreeMap::new(),
-    }));
+    let recipients = || {
+        let hosts = nodes.iter().map(|node| (node.seat.connection.as_deref(), node.facts.arch));
+        hosts.map(|(host, arch)| Recipient { host, arch, needs_archive: true }).collect()
+    };
     let install = |&version: &Version| InstallParams {
         version,
         source: source.clone(),
@@ -130,7 +126,7 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
         ..InstallParams::new("", Vec::new())
     };
     let installs: Vec<InstallParams> = path.iter().map(install).collect();
-    let resolved = join_all(installs.iter().map(|install| resolve(install, &survey))).await;
+    let resolved = join_all(installs.iter().map(|install| resolve_archives(install, recipients()))).await;
     let mut checks: Vec<Check> = resolved.iter().flat_map(|found| found.checks.clone()).collect();
     let mut warnings: Vec<String> = resolved.iter().flat_map(|found| found.warnings.clone()).collect();
     warnings.dedup();

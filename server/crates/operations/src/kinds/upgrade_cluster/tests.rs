@@ -1,6 +1,6 @@
-use super::*;
+use super::{nodes::Facts, *};
 use crate::{effect::Effect, membership::sample, provision::Resolved, runbook};
-use quorate_domain::{fixtures, host::HostFacts, install::InstallParams, version::Arch, wide::Wide};
+use quorate_domain::{install::InstallParams, version::Arch};
 
 fn versions(text: &str) -> Vec<Version> {
     text.split(' ').map(|version| version.parse().expect("a version")).collect()
@@ -12,7 +12,7 @@ fn nodes<'a>(scene: &'a PlanningContext, running: &str) -> Vec<Node<'a>> {
         place: seat.place().expect("a host"),
         config: seat.config.as_ref().expect("a configuration"),
         running,
-        facts: HostFacts { arch: Some(Arch::Amd64), bin_free: Wide(1 << 30), ..fixtures::host_facts() },
+        facts: Facts { arch: Some(Arch::Amd64), free: 1 << 30, ..Facts::default() },
     });
     nodes.collect()
 }
