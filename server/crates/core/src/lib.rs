@@ -1,7 +1,8 @@
 //! The service layer behind the pages, the API and the command line. Every user action needs a [`Permit`].
 //!
-//! [`Console`] holds eight areas. Each owns its state and uses only the areas before it: [`audit`], [`auth`], [`hosts`],
-//! [`clusters`], [`pki`], [`backups`], [`keys`], [`operations`]. The other modules are shared and use no area.
+//! [`Console`] holds the areas. Each owns its state and uses only the areas before it: [`audit`], [`auth`], [`hosts`],
+//! [`clusters`], [`history`], [`pki`], [`backups`], [`keys`], [`operations`], [`monitoring`], [`notifications`].
+//! The other modules are shared and use no area.
 
 pub mod actor;
 pub mod audit;
