@@ -6,6 +6,7 @@ use crate::{
     error::PlanError,
     membership::{self, PlanningContext},
     plan::{Plan, Step},
+    restoring::smallest_quota,
     space::{self, Disks},
 };
 use quorate_domain::{cluster::NOSPACE, operation::OperationKind, plan::Verdict, space::ReclaimSpaceParams};
@@ -35,7 +36,8 @@ fn compose(scene: &PlanningContext, params: &ReclaimSpaceParams, disks: &Disks) 
     plan.point_of_no_return = Some(0);
     // Only a warning: the size of the copy is known after the compaction, and is checked again then.
     space::defragment(&mut plan, scene, &scene.leader_last(membership::votes), disks, Verdict::Warn);
-    let headroom = SpaceCall::CheckHeadroom { quota: scene.record.quota };
+    let quota = smallest_quota(scene.seats.iter().filter_map(|seat| seat.config.as_ref().ok()));
+    let headroom = SpaceCall::CheckHeadroom { quota: quota.into() };
     plan.steps.extend([
         Step { skippable: true, ..step("headroom", "Check that every database is below 90% of its quota", headroom) },
         step("disarm", "Disarm the NOSPACE alarm", SpaceCall::Disarm { alarm: NOSPACE.into() }),
