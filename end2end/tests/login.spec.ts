@@ -107,7 +107,9 @@ test("a login, an invitation, and a second factor that the console asks of every
   await theirs.context().close();
 });
 
-test("a session that was ended elsewhere leaves the page readable and says so", async ({ page, context, console: server }) => {
+test("a session that was ended elsewhere leaves the page readable and says so", async ({ page, context, console: server, expectedTrouble }) => {
+  // The cluster list can reload before the stream reports the end of the session.
+  expectedTrouble.push(...refusal(401, "/rpc/"));
   await logIn(page, server.logins.viewer);
   const other = await context.newPage();
   await open(other, "/settings");

@@ -26,7 +26,7 @@ test("logs in, reads clusters, hosts and operations, logs out", async ({ page, c
 
   await page.getByRole("link", { name: "Clusters" }).click();
   await expect(page.getByRole("row", { name: /demo.*Healthy: 3 of 3 voters, can lose 1/ })).toBeVisible();
-  await page.getByRole("link", { name: cluster.name }).click();
+  await page.getByRole("table", { name: "Clusters" }).getByRole("link", { name: cluster.name }).click();
   await expect(page.locator(".cluster-facts")).toContainText(/leader lab\d/);
   await expect(page.getByRole("region", { name: "Members", exact: true }).getByRole("cell", { name: "Healthy" })).toHaveCount(3);
   await expect(page.getByText("not live, reload to refresh")).toBeVisible();
