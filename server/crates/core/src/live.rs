@@ -198,6 +198,8 @@ impl Live {
     /// Tells what people noted about a cluster; shown at once.
     pub fn set_notes(&self, cluster: &ClusterId, notes: ClusterNotes) {
         self.change(cluster, |inputs| inputs.notes = notes);
+        // An unreachable cluster is polled rarely. Its outdated view would raise an alert when a maintenance window ends.
+        self.refresh(cluster);
     }
 
     /// Names the hosts that a rescue of a cluster went on without and that are not fenced yet; shown at once.
