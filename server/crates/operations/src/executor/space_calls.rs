@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 const DEADLINE: Duration = Duration::from_secs(10);
 /// How long a member may take to respond again after the connection was lost during its defragmentation.
 const RECONNECT: Duration = Duration::from_secs(120);
+const LARGEST_QUOTA: u64 = 8 << 30;
 
 impl StepExecutor {
     pub(super) async fn space_call(
@@ -193,13 +194,16 @@ fn no_headroom(member: &str, size: u64, quota: u64) -> String {
         true => ("exceeds", ""),
         false => ("is more than 90% of", ". To disarm the alarm anyway, skip this step"),
     };
+    let raise = match size < headroom_limit(LARGEST_QUOTA) {
+        true => format!("raise the quota to {}", bytes((size + size / 4).next_power_of_two().min(LARGEST_QUOTA))),
+        false => "set quota-backend-bytes above the 8 GiB that etcd recommends".to_owned(),
+    };
     format!(
         "{member}: after compaction and defragmentation, the live data ({}) {relation} the quota ({}). Choose Finish manually. \
-         Then raise the quota to at least {} under Change settings, or delete keys; the Maintenance tab lists the largest \
-         prefixes. Afterwards, run Reclaim space again{skip}",
+         Then {raise} under Change settings, or delete keys; the Maintenance tab lists the largest prefixes. Afterwards, run \
+         Reclaim space again{skip}",
         bytes(size),
         bytes(quota),
-        bytes((size + size / 4).next_power_of_two()),
     )
 }
 
