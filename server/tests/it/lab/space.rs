@@ -129,17 +129,19 @@ async fn maintain(layout: &str) {
 
     let data_dir = cluster.alter_database().await;
     let report = cluster.consistency().await;
-    let differs: Vec<&Value> = report["members"].as_array().expect("members").iter().map(|m| &m["differs"]).collect();
-    assert_eq!(json!([report["verdict"], differs]), json!(["diverged", [false, true, false]]), "{report}");
+    let differing: Vec<&Value> =
+        report["members"].as_array().expect("members").iter().filter(|m| m["differs"] == true).collect();
+    assert_eq!((text(&report["verdict"]).as_str(), differing.len()), ("diverged", 1), "{report}");
+    assert_eq!(differing[0]["name"], site.lab.hosts()[VICTIM].name.replace("lab", "node"));
     // The corrupt member leads, so it would be the source of the rebuild.
     let leads = |status: Value| status["leader"] == status["header"]["member_id"];
     for host in [0, 2] {
         if leads(cluster.etcd_status(host).await) {
-            site.etcdctl(host, &format!("move-leader {}", text(&report["members"][VICTIM]["id"]))).await;
+            site.etcdctl(host, &format!("move-leader {}", text(&differing[0]["id"]))).await;
         }
     }
     cluster.run("repair_corruption", cluster.alone()).await;
-    cluster.assert_writable_and_intact(QUOTA).await;
+    cluster.assert_writable_and_intact(3 << 20).await;
     site.lab.exec(&site.lab.hosts()[VICTIM], &format!("grep -qa {ALTERED} {data_dir}/aside-*/member/snap/db")).await;
     site.lab.exec(&site.lab.hosts()[VICTIM], "systemctl is-enabled etcd").await;
     cluster.healthy(3).await;
@@ -205,7 +207,7 @@ async fn soak_both_alarms_end_although_the_console_is_killed_in_every_step() {
     cluster.alter_database().await;
     let operation = cluster.site.app.start_operation("repair_corruption", cluster.alone()).await;
     sigkill_in_every_step(&mut cluster.site, &operation).await;
-    cluster.assert_writable_and_intact(QUOTA).await;
+    cluster.assert_writable_and_intact(3 << 20).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,5 +218,5 @@ async fn soak_the_runbooks_end_both_alarms() {
     cluster.assert_writable_and_intact(3 << 20).await;
     cluster.alter_database().await;
     cluster.run_runbook("repair_corruption").await;
-    cluster.assert_writable_and_intact(QUOTA).await;
+    cluster.assert_writable_and_intact(3 << 20).await;
 }

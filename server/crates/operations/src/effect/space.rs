@@ -17,7 +17,7 @@ pub enum SpaceCall {
     Defragment {
         /// The member.
         member: MemberTarget,
-        /// Its data directory, where free space is checked first. None if the console cannot use its host.
+        /// Its data directory, where free space is checked first. None skips the check.
         data_dir: Option<String>,
     },
     /// Fails if a member's database is too close to its quota.
@@ -30,10 +30,10 @@ pub enum SpaceCall {
         /// Names of the members that may differ. The others must be a majority.
         except: Vec<String>,
     },
-    /// Disarms all alarms of one type.
+    /// Disarms all alarms of these types.
     Disarm {
-        /// `NOSPACE` or `CORRUPT`.
-        alarm: String,
+        /// `NOSPACE`, `CORRUPT` or both.
+        alarms: Vec<String>,
     },
 }
 
@@ -49,7 +49,7 @@ impl SpaceCall {
             Self::CompareHashes { except } => {
                 format!("endpoint hashkv  # all hashes must match, except on {}", except.join(", "))
             }
-            Self::Disarm { alarm } => format!("alarm disarm  # {alarm} only"),
+            Self::Disarm { alarms } => format!("alarm disarm  # {}", alarms.join(" and ")),
         }
     }
 }

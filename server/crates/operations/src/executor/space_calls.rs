@@ -46,7 +46,7 @@ impl StepExecutor {
                 self.say(place, report.summary());
                 Ok(())
             }
-            SpaceCall::Disarm { alarm } => self.disarm(place, cluster, alarm).await,
+            SpaceCall::Disarm { alarms } => self.disarm(place, cluster, alarms).await,
         }
     }
 
@@ -148,17 +148,17 @@ impl StepExecutor {
         Ok(())
     }
 
-    async fn disarm(&self, place: &Place, cluster: &ClusterTarget, name: &str) -> Result<(), OperationError> {
+    async fn disarm(&self, place: &Place, cluster: &ClusterTarget, names: &[String]) -> Result<(), OperationError> {
         let Some(member) = cluster.members.first() else { return Ok(()) };
         let (client, _) = self.client_and_status(cluster, member).await?;
         let seen = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
-        let raised: Vec<_> = alarms::raised(&seen).into_iter().filter(|alarm| alarm.name == name).collect();
+        let raised: Vec<_> = alarms::raised(&seen).into_iter().filter(|alarm| names.contains(&alarm.name)).collect();
         if raised.is_empty() {
-            self.say(place, format!("no {name} alarm is raised"));
+            self.say(place, "no alarm to disarm".into());
         }
         for alarm in &raised {
             client.disarm(alarm, DEADLINE).await.map_err(failed(member, "disarm the alarm"))?;
-            self.say(place, format!("disarmed the {name} alarm of member {}", alarm.member));
+            self.say(place, format!("disarmed the {} alarm of member {}", alarm.name, alarm.member));
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ fn compose(scene: &PlanningContext, params: &ReclaimSpaceParams, disks: &Disks) 
     let headroom = SpaceCall::CheckHeadroom { quota: quota.into() };
     plan.steps.extend([
         Step { skippable: true, ..step("headroom", "Check that every database is below 90% of its quota", headroom) },
-        step("disarm", "Disarm the NOSPACE alarm", SpaceCall::Disarm { alarm: NOSPACE.into() }),
+        step("disarm", "Disarm the NOSPACE alarm", SpaceCall::Disarm { alarms: vec![NOSPACE.into()] }),
         membership::verify_step(&scene.target(), &scene.down(), &scene.learners(), "reclaim-space"),
     ]);
     for learner in scene.learners() {

@@ -104,7 +104,9 @@ fn compose(
         plan.confirm = Some(scene.record.name.clone());
         plan.expected_seconds = 20;
     }
-    let finish = [SpaceCall::CompareHashes { except: Vec::new() }, SpaceCall::Disarm { alarm: CORRUPT.into() }];
+    let mut disarmed = vec![CORRUPT.to_owned()];
+    disarmed.extend((!space::has_alarm(scene, NOSPACE)).then(|| NOSPACE.to_owned()));
+    let finish = [SpaceCall::CompareHashes { except: Vec::new() }, SpaceCall::Disarm { alarms: disarmed }];
     let title = "Verify that all members have the same hash, then disarm the CORRUPT alarm";
     let down: Vec<String> = scene.down().into_iter().filter(|name| !names.contains(name)).collect();
     let actions = std::iter::once(membership::agree(&target, &down)).chain(finish.map(call)).collect();
@@ -178,6 +180,11 @@ fn rebuild(
         membership::catch_up_step(target, &new),
         request("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
     ]);
+    // A new member that replays the raft log repeats its writes but no defragmentation, and can raise NOSPACE.
+    let member = target.members.iter().find(|member| member.name == name).ok_or("client URL unknown")?.clone();
+    let defragment = Effect::Space { cluster: target.clone(), call: SpaceCall::Defragment { member, data_dir: None } };
+    let lane = Lane::at(target.place(), Part { actions: vec![defragment.into()], undo: Vec::new() });
+    plan.steps.push(Step { skippable: true, ..Step::of(key("defragment"), format!("Defragment {name}"), vec![lane]) });
     plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
     plan.notes.push(format!("{name} gets a new member ID. Its old data is kept in {data_dir}/aside-{token}."));
     Ok(())
@@ -220,7 +227,8 @@ pub(crate) mod tests {
     fn the_hashes_choose_the_member_and_the_alarm_is_disarmed_last() {
         let plan = sample_plan();
         assert!(plan.startable(), "{:?}", plan.checks);
-        let verbs = ["prepare", "configure", "remove", "set_aside", "add", "start", "catch_up", "promote"];
+        let verbs =
+            ["prepare", "configure", "remove", "set_aside", "add", "start", "catch_up", "promote", "defragment"];
         let mut steps = verbs.map(|verb| format!("{verb}_lab1")).to_vec();
         steps.extend(["disarm".into(), "verify".into()]);
         assert_eq!(sample::keys(&plan), steps);

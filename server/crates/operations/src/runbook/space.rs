@@ -52,10 +52,10 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String 
             )
         }
         // etcdctl can only disarm all types at once.
-        SpaceCall::Disarm { alarm } => format!(
-            "alarms=$({})\n[ -z \"$alarms\" ] || ! grep -v {} <<<\"$alarms\" || {}\n{}",
+        SpaceCall::Disarm { alarms } => format!(
+            "alarms=$({})\n[ -z \"$alarms\" ] || ! grep -Ev {} <<<\"$alarms\" || {}\n{}",
             at(&all, &["alarm", "list"]),
-            word(alarm),
+            word(&alarms.join("|")),
             or_exit("another alarm is raised, which `alarm disarm` would also disarm"),
             at(&all, &["alarm", "disarm"]),
         ),
