@@ -63,6 +63,11 @@ impl Stage {
         Run::new(["rm", "-rf", &self.root]).into()
     }
 
+    /// The path of a staged release's etcdutl.
+    pub fn etcdutl(&self, version: Version) -> String {
+        format!("{}/etcdutl", self.directory(Some(version)))
+    }
+
     /// The release is staged.
     pub fn has(&self, version: Version) -> Condition {
         Condition::exists(&self.directory(Some(version)))

@@ -49,6 +49,8 @@ async fn soak_the_other_layouts_are_upgraded() {
     for layout in ["rpm", "env-root", "yaml-tls", "host-names", "any-address"] {
         eprintln!("layout {layout}");
         let upgrade = Upgrade::adopt(&format!("{layout}+v{ETCD_3_5}"), 2).await;
+        // The check for v2 data needs it.
+        upgrade.on(0, "rm -f /usr/bin/etcdutl /usr/local/bin/etcdutl").await;
         upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_6)).await;
         upgrade.assert_version(ETCD_3_6).await;
     }

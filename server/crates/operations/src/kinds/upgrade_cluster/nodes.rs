@@ -13,16 +13,20 @@ use quorate_domain::{
     words::bytes,
 };
 use quorate_remote::{Command, Host, RemoteError, packages};
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 /// The space for one staged release.
 const RELEASE_BYTES: u64 = 100 << 20;
+
+/// The releases whose etcdutl checks both the v2 store and the WAL.
+const CHECKS_V2: Range<Version> = Version::new(3, 5, 32)..Version::new(3, 6, 0);
 
 /// Inspects the host of the etcd at `$1`.
 const PROBE: &str = r#"echo "machine: $(uname -m)"
 echo "free: $(($(stat -f -c '%a*%S' -- "${1%/*}")))"
 command -v tar >/dev/null && command -v gzip >/dev/null && echo tar
 "$1" --version </dev/null
+"${1%/*}/etcdutl" version </dev/null
 case $1 in /usr/bin/* | /bin/*)
   { dpkg-query --show --showformat '${db:Status-Abbrev}\n' etcd-server etcd | grep -q '^.i' || rpm --quiet --query etcd; } 2>/dev/null &&
     echo packaged ;;
@@ -38,6 +42,8 @@ pub(super) struct Facts {
     pub tar: bool,
     /// The version of the binary on disk.
     pub installed: Option<Version>,
+    /// The version of the etcdutl next to it.
+    pub etcdutl: Option<Version>,
     /// Set only if etcd belongs to a package.
     pub packages: Option<Packages>,
 }
@@ -95,11 +101,19 @@ async fn facts(host: &Host, binary: &str) -> Result<Facts, RemoteError> {
         free: field("free: ").and_then(|free| free.parse().ok()).unwrap_or(0),
         tar: field("tar").is_some(),
         installed: field("etcd Version: ").and_then(|version| version.parse().ok()),
+        etcdutl: field("etcdutl version: ").and_then(|version| version.parse().ok()),
         packages: if field("packaged").is_some() { packages::look(host).await? } else { None },
     })
 }
 
 impl Node<'_> {
+    /// The release to stage only for its etcdutl, which the member needs before 3.6. Many installations lack that tool.
+    pub fn tool_release(&self, path: &[Version]) -> Option<Version> {
+        let next = path.iter().find(|version| **version > self.running)?;
+        let usable = self.facts.etcdutl.is_some_and(|etcdutl| CHECKS_V2.contains(&etcdutl));
+        (CHECKS_V2.contains(&self.running) && *next >= CHECKS_V2.end && !usable).then_some(self.running)
+    }
+
     /// Whether the host can stage this many releases and restore the running one.
     pub fn checks(&self, releases: usize) -> Vec<Check> {
         let (name, binary) = (self.seat.name(), &self.config.binary);

@@ -15,7 +15,7 @@ use quorate_domain::{
     version::{Arch, Version},
 };
 use quorate_remote::releases::newest_held;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The releases that the members run one after another.
 pub(super) struct Releases {
@@ -87,9 +87,15 @@ pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec
     Some((packages.manager, packages.of(version)?))
 }
 
+/// The releases that at least one host needs.
+pub(super) fn staged(nodes: &[Node], path: &[Version]) -> BTreeSet<Version> {
+    nodes.iter().filter_map(|node| node.tool_release(path)).chain(path.iter().copied()).collect()
+}
+
 fn packages(nodes: &[Node], path: &[Version]) -> Releases {
     let check = |node: &Node| {
-        let missing = path.iter().find(|&&version| pins(node, version).is_none());
+        let missing =
+            path.iter().copied().chain(node.tool_release(path)).find(|&version| pins(node, version).is_none());
         let (verdict, answer, advice) = match (&node.facts.packages, missing) {
             (None, _) => {
                 let answer = format!("{} does not belong to a package", node.config.binary);
@@ -125,7 +131,8 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
         download_url: base_url.into(),
         ..InstallParams::new("", Vec::new())
     };
-    let installs: Vec<InstallParams> = path.iter().map(install).collect();
+    let versions = staged(nodes, path);
+    let installs: Vec<InstallParams> = versions.iter().map(install).collect();
     let resolved = join_all(installs.iter().map(|install| resolve_archives(install, recipients()))).await;
     let mut checks: Vec<Check> = resolved.iter().flat_map(|found| found.checks.clone()).collect();
     let mut warnings: Vec<String> = resolved.iter().flat_map(|found| found.warnings.clone()).collect();
@@ -147,7 +154,7 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
             checks.push(Check::new("package", &name, Verdict::Warn, answer, advice));
         }
     }
-    Releases { path: path.to_vec(), source, archives: path.iter().copied().zip(resolved).collect(), checks, warnings }
+    Releases { path: path.to_vec(), source, archives: versions.into_iter().zip(resolved).collect(), checks, warnings }
 }
 
 impl Releases {

@@ -2,7 +2,7 @@
 
 use super::{
     nodes::Node,
-    releases::{Releases, pins},
+    releases::{Releases, pins, staged},
 };
 use crate::{
     config::{Change, MemberConfig},
@@ -32,6 +32,8 @@ struct Member<'a> {
     config: MemberConfig,
     /// The staged release that it runs; `None` for its original binaries.
     release: Option<Version>,
+    /// See [`Node::tool_release`].
+    tools: Option<Version>,
 }
 
 impl Member<'_> {
@@ -66,11 +68,12 @@ pub(super) fn add(
         stage: Stage::new(&node.config.binary, token),
         config: node.config.clone(),
         release: None,
+        tools: node.tool_release(&releases.path),
     });
     let (members, up) = (members.collect(), nodes.iter().any(|node| node.running < to));
     let mut builder = Builder { plan, scene, target: scene.target(), members, leader: scene.roster.leader, token, up };
     builder.snapshot();
-    builder.stage(releases);
+    builder.stage(nodes, releases);
     for &release in &releases.path {
         builder.move_to(release, v2);
     }
@@ -90,15 +93,16 @@ impl Builder<'_> {
         self.cluster_step("snapshot".into(), title, actions, Vec::new());
     }
 
-    fn stage(&mut self, releases: &Releases) {
+    fn stage(&mut self, nodes: &[Node], releases: &Releases) {
         let keep = self.members.iter().map(|Member { node, stage, .. }| {
             let overwritten = node.facts.packages.as_ref().filter(|_| releases.source.brings_archive());
             Lane::at(node.place.clone(), stage.open().then(overwritten.map(packages::hold).unwrap_or_default()))
         });
         self.plan.steps.push(Step::of("keep", "Keep the current binaries for a rollback", keep.collect()));
-        for &version in &releases.path {
-            let lanes = self.moving(version).into_iter().filter_map(|index| {
-                let Member { node, stage, .. } = &self.members[index];
+        for version in staged(nodes, &releases.path) {
+            let moving = if releases.path.contains(&version) { self.moving(version) } else { Vec::new() };
+            let needs = |(index, member): &(usize, &Member)| moving.contains(index) || member.tools == Some(version);
+            let lanes = self.members.iter().enumerate().filter(needs).filter_map(|(_, Member { node, stage, .. })| {
                 let lane = Lane::at(node.place.clone(), releases.stage(node, stage, version)?);
                 Some(Lane { unless: Some(stage.has(version)), ..lane })
             });
@@ -181,8 +185,9 @@ impl Builder<'_> {
             }
         }
         for index in self.leader_last(has_v2) {
-            let Member { node, config, .. } = &self.members[index];
-            match v2.cleanup_step(self.scene, node.seat, config, &config.tool("etcdutl"), self.token) {
+            let Member { node, config, stage, tools, .. } = &self.members[index];
+            let etcdutl = tools.map_or_else(|| config.tool("etcdutl"), |version| stage.etcdutl(version));
+            match v2.cleanup_step(self.scene, node.seat, config, &etcdutl, self.token) {
                 Ok(step) => self.plan.steps.push(step),
                 Err(why) => self.refuse(index, why),
             }
