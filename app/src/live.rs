@@ -15,7 +15,10 @@ use quorate_domain::{
     ClusterId, OperationId, Timestamp, cluster::ClusterView, keys::Key, live::LiveMessage, operation::OperationSummary,
 };
 use send_wrapper::SendWrapper;
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A view is stale after this many missed ticks (design §5).
 const MISSED_TICKS: u64 = 3;
@@ -83,7 +86,7 @@ impl<T: Send + Sync + 'static> Handler for T {}
 /// The tab's one store of live data.
 #[derive(Clone, Copy)]
 pub(crate) struct Live {
-    clusters: RwSignal<Vec<(ClusterId, ClusterSignal)>>,
+    clusters: RwSignal<BTreeMap<ClusterId, ClusterSignal>>,
     operations: RwSignal<Vec<OperationSummary>>,
     backups: Backups,
     link: RwSignal<Link>,
@@ -106,7 +109,7 @@ impl Live {
     /// Makes the store and, in a browser with a session, opens the stream once the page is hydrated.
     pub(crate) fn provide(clock: Clock, session: Session) -> Self {
         let live = Self {
-            clusters: RwSignal::new(Vec::new()),
+            clusters: RwSignal::new(BTreeMap::new()),
             operations: RwSignal::new(Vec::new()),
             backups: Backups::new(),
             link: RwSignal::new(Link::Off),
@@ -158,18 +161,18 @@ impl Live {
     /// All clusters, in no order.
     pub(crate) fn clusters(self) -> Vec<ClusterView> {
         let signals = self.clusters.get();
-        signals.iter().map(|(_, view)| view.get()).collect()
+        signals.values().map(|view| view.get()).collect()
     }
 
     /// All clusters by id and name, in no order.
     pub(crate) fn names(self) -> Vec<(ClusterId, String)> {
-        let named = |(id, view): &(ClusterId, ClusterSignal)| (id.clone(), view.with(|view| view.name.clone()));
+        let named = |(id, view): (&ClusterId, &ClusterSignal)| (id.clone(), view.with(|view| view.name.clone()));
         self.clusters.with(|all| all.iter().map(named).collect())
     }
 
     /// One cluster's signal, if the tab knows it.
     pub(crate) fn cluster(self, id: &ClusterId) -> Option<ClusterSignal> {
-        self.clusters.with(|all| all.iter().find(|(known, _)| known == id).map(|(_, view)| view.clone()))
+        self.clusters.with(|all| all.get(id).cloned())
     }
 
     /// How the backups of clusters stand.
@@ -184,15 +187,15 @@ impl Live {
 
     /// How many requests wait for a second person.
     pub(crate) fn requests(self) -> usize {
-        self.clusters.get().iter().map(|(_, view)| view.with(|view| view.notes.requests as usize)).sum()
+        self.clusters.get().values().map(|view| view.with(|view| view.notes.requests as usize)).sum()
     }
 
     /// Takes over what a page was rendered with. `whole`: clusters that are not in `views` are gone.
     pub(crate) fn seed(self, views: Vec<ClusterView>, whole: bool) {
         if whole {
-            let gone = self.clusters.with_untracked(|all| all.iter().any(|(id, _)| views.iter().all(|v| v.id != *id)));
-            if gone {
-                self.clusters.update(|all| all.retain(|(id, _)| views.iter().any(|v| v.id == *id)));
+            let present: BTreeSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
+            if self.clusters.with_untracked(|all| all.keys().any(|id| !present.contains(id))) {
+                self.clusters.update(|all| all.retain(|id, _| present.contains(id)));
             }
         }
         for view in views {
@@ -201,15 +204,15 @@ impl Live {
     }
 
     fn put(self, view: ClusterView) {
-        let known =
-            self.clusters.with_untracked(|all| all.iter().find(|(id, _)| *id == view.id).map(|(_, v)| v.clone()));
-        match known {
+        match self.clusters.with_untracked(|all| all.get(&view.id).cloned()) {
             Some(signal) => {
                 if signal.with_untracked(|old| supersedes(&view, old)) {
                     signal.set(view);
                 }
             }
-            None => self.clusters.update(|all| all.push((view.id.clone(), ArcRwSignal::new(view)))),
+            None => self.clusters.update(|all| {
+                all.insert(view.id.clone(), ArcRwSignal::new(view));
+            }),
         }
     }
 
@@ -334,7 +337,7 @@ impl Live {
             }
             LiveMessage::ClusterGone { cluster } => {
                 self.late.update_value(|late| late.iter_mut().for_each(|late| late.retain(|view| view.id != *cluster)));
-                self.clusters.update(|all| all.retain(|(id, _)| id != cluster));
+                self.clusters.update(|all| all.retain(|id, _| id != cluster));
             }
             LiveMessage::Operation { summary, .. } => self.operations.update(|all| {
                 all.retain(|known| known.id != summary.id);
