@@ -15,7 +15,7 @@ mod scene;
 pub(crate) use alarms::{agreement_step, let_through, only_alarms};
 pub(crate) use conf::{as_existing, endpoints, initial_cluster, set, update_others, write};
 pub(crate) use hosts::{addresses_of, has_address, host_of, only_local};
-pub(crate) use reconfigure::{guarded_restart, write_and_restart};
+pub(crate) use reconfigure::{guarded_restart, while_running, write_and_restart};
 pub(crate) use scene::{PlanningContext, Seat, record, ruling};
 
 use crate::{

@@ -87,7 +87,8 @@ async fn soak_three_members_with_the_v2_api_and_an_empty_directory_are_upgraded(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
-    let cluster = Cluster::adopted("rpm", 3, 3).await;
+    // Two members have no quorum while one of them is down.
+    let cluster = Cluster::adopted("rpm", 2, 2).await;
     let (app, lab) = (&cluster.site.app, &cluster.site.lab);
     let changed = async || {
         let mut count = 0;
@@ -100,12 +101,12 @@ async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
     let operation = app.start_operation("edit_settings", params).await;
     let paused = app.rest(&operation, PATIENCE).await;
     assert_eq!((text(&paused["summary"]["state"]).as_str(), changed().await), ("stuck", 0), "{}", paused["summary"]);
-    cluster.healthy(3).await;
+    cluster.healthy(2).await;
 
     app.post(&format!("/operations/{operation}/undo"), json!({})).await;
     let ended = app.rest(&operation, PATIENCE).await;
     assert_eq!((text(&ended["summary"]["state"]).as_str(), changed().await), ("unwound", 0), "{}", ended["summary"]);
-    cluster.healthy(3).await;
+    cluster.healthy(2).await;
 }
 
 /// A cluster on 3.5.16 with authentication, and a Patroni that logs in.

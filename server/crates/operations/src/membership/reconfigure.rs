@@ -2,7 +2,7 @@
 
 use super::{PlanningContext, Seat};
 use crate::{
-    effect::{Action, Run},
+    effect::{Action, Condition, Run},
     plan::{Lane, Step},
     steps::{Part, begun, service},
 };
@@ -13,6 +13,13 @@ pub(crate) fn guarded_restart(scene: &PlanningContext, seat: &Seat) -> (Vec<Acti
     let guard = super::before_restart(&target, seat, super::restart_is_an_outage(scene, 0));
     let reset = Run::new(["systemctl", "reset-failed", &seat.layout().unit]).also_ok(1);
     (guard, [vec![reset.into()], super::restarted(&target, &scene.down(), seat)].concat())
+}
+
+/// Skips `guard` for a member that is down. The guard needs quorum, and a cluster of two has none until that member is back.
+pub(crate) fn while_running(guard: &[Action], seat: &Seat) -> Vec<Action> {
+    let down =
+        Condition::succeeds(["/bin/sh", "-c", "! systemctl is-active --quiet \"$1\"", "sh", &seat.layout().unit]);
+    guard.iter().map(|action| action.clone().unless(down.clone())).collect()
 }
 
 /// A step that writes `files` and restarts the member. Its rollback, which also follows a failure, restarts it with the old files.
@@ -32,7 +39,7 @@ pub(crate) fn write_and_restart(
         place: seat.place().ok_or("host not reachable")?,
         unless: None,
         actions: [guard.clone(), marker.actions, files.actions, restart.clone()].concat(),
-        undo: [files.undo, guard, restart, marker.undo].concat(),
+        undo: [files.undo, while_running(&guard, seat), restart, marker.undo].concat(),
         rolls_back: true,
         undo_unless: Some(never),
         diagnose: vec![service::journal(&seat.layout().unit)],

@@ -147,7 +147,9 @@ impl V2Data {
         let files = config.with(&[("snapshot-count", Some("1".into()))])?.write(config, &token);
         let (guard, restart) = membership::guarded_restart(scene, seat);
         let run = |argv: &[&str]| vec![Action::from(Run::new(argv.iter().copied()))];
-        let restore = [files.undo, guard.clone(), restart.clone(), run(&["rm", "-f", &marker])].concat();
+        let restore =
+            [files.undo, membership::while_running(&guard, seat), restart.clone(), run(&["rm", "-f", &marker])]
+                .concat();
         let verify = Effect::Guard {
             condition: Condition::succeeds(check),
             otherwise: format!(
