@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn values_are_compared_by_what_they_say() {
-        let mut diff = ValueDiff { lines: Vec::new(), same: false, same_json: true, cut: true };
+        let mut diff = ValueDiff { lines: Vec::new(), same: false, same_json: true, cut: true, yaml: None };
         assert!(diff_words(&diff).contains("equivalent JSON, different bytes; values were truncated"));
         (diff.same, diff.cut) = (true, false);
         assert_eq!(diff_words(&diff), "identical");

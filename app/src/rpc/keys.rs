@@ -57,7 +57,7 @@ pub(crate) async fn value(cluster: ClusterId, query: keys::ValueQuery) -> Result
 #[server(prefix = "/rpc", endpoint = "value_diff", protocol = Wire)]
 pub(crate) async fn value_diff(cluster: ClusterId, query: keys::DiffQuery) -> Result<keys::ValueDiff, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Keys(cluster, query.key.0.clone())).await?;
-    Ok(console.keys.value_diff(&permit, &query).await?)
+    Ok(console.keys.value_diff(&permit, &query).await?.prefer_yaml())
 }
 
 /// Two changes of one text brought together, after a lost race.
@@ -230,7 +230,7 @@ pub(crate) async fn import_diff(
     key: keys::Key,
 ) -> Result<keys::ValueDiff, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Keys(cluster, key.0.clone())).await?;
-    Ok(console.keys.import_diff(&permit, &file, &key).await?)
+    Ok(console.keys.import_diff(&permit, &file, &key).await?.prefer_yaml())
 }
 
 /// Drops a kept file before its time is over.
@@ -250,7 +250,7 @@ pub(crate) async fn compare_values(
     let (other, key) = query.there(&cluster);
     let (_, there) = permitted_in::<act::ReadValues>(Scope::Keys(other.clone(), key.0.clone())).await?;
     let (console, here) = permitted_in::<act::ReadValues>(Scope::Keys(cluster.clone(), query.key.0.clone())).await?;
-    Ok(console.keys.compare_values(&here, &there, &query).await?)
+    Ok(console.keys.compare_values(&here, &there, &query).await?.prefer_yaml())
 }
 
 /// Clusters to whose keys some could be copied: ids and names.

@@ -15,7 +15,7 @@ use crate::{
     session::Session,
 };
 use leptos::prelude::*;
-use quorate_domain::{Action, ClusterId, Problem, operation::OperationKind};
+use quorate_domain::{Action, ClusterId, Problem, cluster::ClusterView, operation::OperationKind};
 
 /// The page.
 #[component]
@@ -49,6 +49,11 @@ fn start_button(id: &ClusterId, kind: OperationKind, look: Look, label: &'static
         None => link_button(look, path.clone(), label),
     };
     view! { {move || button()} }.into_any()
+}
+
+/// Includes alarms of removed members, and CORRUPT alarms that name no member.
+fn has_alarm(view: &ClusterView, name: &str) -> bool {
+    view.alarms.iter().any(|alarm| alarm.starts_with(name))
 }
 
 /// The whole number in a form field, or an error at `field`.

@@ -105,7 +105,8 @@ impl Opened {
         let query = ValueQuery {
             key: self.name(),
             revision: None,
-            form: self.form.get_untracked(),
+            // Decodes Kubernetes objects. A value that has no YAML form gets the detected one.
+            form: self.form.get_untracked().or(Some(Form::Yaml)),
             all: self.all.get_untracked(),
             reveal: self.reveal.get_untracked(),
         };

@@ -6,7 +6,7 @@ use crate::{
     kubernetes,
 };
 use quorate_domain::{
-    keys::ValueDiff,
+    keys::{ValueDiff, YamlDiff},
     plan::{DiffChange, DiffLine},
 };
 use sha2::{Digest, Sha256};
@@ -23,7 +23,7 @@ const LINES: usize = 10_000;
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// How `to` differs from `from`. JSON on both sides is indented first; gzip on both sides is opened first; what is no
-/// text is compared as hex, except Kubernetes objects, which are compared as YAML.
+/// text is compared as hex, and Kubernetes objects also as YAML.
 pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let same = from == to;
     let (old, new) = (unpack(from), unpack(to));
@@ -31,12 +31,7 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let packed = old.gzip && new.gzip;
     let (old_bytes, new_bytes) = if packed { (old.bytes.as_ref(), new.bytes.as_ref()) } else { (from, to) };
     let cut_inside = packed && (old.cut || new.cut);
-    let objects = as_yaml(from, to);
-    let texts = match &objects {
-        Some((old, new)) => (Some(old.as_str()), Some(new.as_str())),
-        None => (plain_text(old_bytes), plain_text(new_bytes)),
-    };
-    let (mut same_json, old_text, new_text) = match texts {
+    let (mut same_json, old_text, new_text) = match (plain_text(old_bytes), plain_text(new_bytes)) {
         (Some(old), Some(new)) if json::is_document(old) && json::is_document(new) => {
             (says_the_same(old, new), json::indented(old, SIDE), json::indented(new, SIDE))
         }
@@ -44,16 +39,27 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
         _ => (false, hex_of(old_bytes), hex_of(new_bytes)),
     };
     same_json &= !same;
-    let mut lines = lines(&old_text.0, &new_text.0);
-    let cut = old_text.1 || new_text.1 || cut_inside || lines.len() > LINES;
-    lines.truncate(LINES);
-    ValueDiff { lines, same, same_json, cut }
+    let (lines, cut) = bounded(&old_text, &new_text);
+    ValueDiff { lines, same, same_json, cut: cut || cut_inside, yaml: as_yaml(from, to) }
 }
 
-/// Both sides as YAML if each is a Kubernetes object or empty, unless the YAML would hide that they differ.
-fn as_yaml(from: &[u8], to: &[u8]) -> Option<(String, String)> {
+/// Compares YAML if each side is a Kubernetes object or empty, unless the YAML would hide that they differ.
+fn as_yaml(from: &[u8], to: &[u8]) -> Option<YamlDiff> {
     let side = |value: &[u8]| if value.is_empty() { Some(String::new()) } else { kubernetes::yaml(value) };
-    Some((side(from)?, side(to)?)).filter(|(old, new)| old != new || from == to)
+    let (old, new) = (side(from)?, side(to)?);
+    if old == new && (from != to || old.is_empty()) {
+        return None;
+    }
+    let (lines, cut) = bounded(&lines_of(&old), &lines_of(&new));
+    Some(YamlDiff { lines, cut })
+}
+
+/// The first lines of the difference, and whether it or one of the texts was truncated.
+fn bounded(old: &(String, bool), new: &(String, bool)) -> (Vec<DiffLine>, bool) {
+    let mut lines = lines(&old.0, &new.0);
+    let cut = old.1 || new.1 || lines.len() > LINES;
+    lines.truncate(LINES);
+    (lines, cut)
 }
 
 fn lines_of(text: &str) -> (String, bool) {

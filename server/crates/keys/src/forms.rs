@@ -33,10 +33,13 @@ pub const TREE_LINES: usize = 5000;
 pub fn show(masked: ValueView, value: &[u8], asked: Option<Form>, all: bool) -> ValueView {
     let unpacked = unpack(value);
     let inner = unpacked.bytes.as_ref();
+    let text = text_of(inner, unpacked.cut);
+    let (detected, mut forms) = detect(inner, text);
+    // Offered but never detected, because API clients rely on hex as the default.
     let decoded = kubernetes::yaml(value);
-    let text = decoded.as_deref().unwrap_or_else(|| text_of(inner, unpacked.cut));
-    let (detected, forms) =
-        if decoded.is_some() { (Form::Yaml, vec![Form::Yaml, Form::Hex, Form::Base64]) } else { detect(inner, text) };
+    if decoded.is_some() {
+        forms.insert(0, Form::Yaml);
+    }
     let form = asked.filter(|form| forms.contains(form)).unwrap_or(detected);
     let most = if all { MOST } else { PREVIEW };
     let mut tree = Vec::new();
@@ -48,6 +51,7 @@ pub fn show(masked: ValueView, value: &[u8], asked: Option<Form>, all: bool) -> 
             (String::new(), cut)
         }
         Form::Text | Form::Yaml => {
+            let text = decoded.as_deref().filter(|_| form == Form::Yaml).unwrap_or(text);
             let kept = beginning(text, most);
             (kept.to_owned(), kept.len() < text.len())
         }

@@ -107,7 +107,7 @@ fn parsed(view: &Value) -> Value {
 async fn compare_all(keys: &Keys, server: &ApiServer) -> BTreeSet<String> {
     let (mut kinds, mut different) = (BTreeSet::new(), Vec::new());
     for key in keys.names(Role::Admin, "/registry/", "", "1000").await {
-        let view = keys.get("/keys/value", &[("key", key.as_str()), ("reveal", "true")]).await;
+        let view = keys.get("/keys/value", &[("key", key.as_str()), ("reveal", "true"), ("form", "yaml")]).await;
         if view["kubernetes"]["encoding"] != "protobuf" {
             continue;
         }
@@ -151,14 +151,15 @@ async fn objects_of_a_real_kube_apiserver_are_shown_as_its_api_shows_them() {
     assert_eq!((&encrypted["kubernetes"]["encoding"], &encrypted["form"]), (&json!("encrypted"), &json!("hex")));
 
     let (key, path) = ("/registry/deployments/shop/web", "/apis/apps/v1/namespaces/shop/deployments/web");
-    let before = keys.get("/keys/value", &[("key", key)]).await;
+    let before = keys.get("/keys/value", &[("key", key), ("form", "yaml")]).await;
+    assert_eq!(keys.get("/keys/value", &[("key", key)]).await["form"], "hex", "the API's default");
     let snapshot = keys.snapshot().await;
     let mut deployment = server.call(Method::GET, path, None).await;
     deployment["spec"]["replicas"] = json!(3);
     server.call(Method::PUT, path, Some(&deployment)).await;
     let from = wide(&before["meta"]["mod_revision"]).to_string();
     let diff = keys.get("/keys/diff", &[("key", key), ("from", from.as_str())]).await;
-    let lines = diff["lines"].as_array().expect("lines");
+    let lines = diff["yaml"]["lines"].as_array().expect("lines");
     for (change, text) in [("removed", "  replicas: 0"), ("added", "  replicas: 3")] {
         assert!(lines.contains(&json!({"change": change, "text": text})), "{diff}");
     }
@@ -170,8 +171,9 @@ async fn objects_of_a_real_kube_apiserver_are_shown_as_its_api_shows_them() {
         keys.json(Method::GET, &format!("/opened-snapshots/{id}"), Value::Null).await["phase"] == "open"
     })
     .await;
-    let in_snapshot =
-        async |key| keys.json(Method::GET, &format!("/clusters/{id}/keys/value?key={key}"), Value::Null).await;
+    let in_snapshot = async |key| {
+        keys.json(Method::GET, &format!("/clusters/{id}/keys/value?form=yaml&key={key}"), Value::Null).await
+    };
     assert_eq!(in_snapshot(key).await["text"], before["text"]);
     assert_eq!(in_snapshot("/registry/secrets/shop/db").await["masked"], true);
 }

@@ -1,6 +1,6 @@
 //! The consistency check, and the way to repair a member whose data differs.
 
-use super::start_button;
+use super::{has_alarm, start_button};
 use crate::{
     components::{
         badge::{Tone, badge},
@@ -33,7 +33,7 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
         });
     });
     let repairable = memo(move || {
-        view.with(|v| v.members.iter().any(|member| member.has_alarm(CORRUPT)))
+        view.with(|v| has_alarm(v, CORRUPT))
             || report.with(|report| report.as_ref().is_some_and(|r| r.verdict == ConsistencyVerdict::Diverged))
     });
     let repair = move || {

@@ -1,5 +1,6 @@
 //! The largest and the most written prefixes.
 
+use super::has_alarm;
 use crate::{
     components::{
         button::Button,
@@ -72,8 +73,7 @@ pub(super) fn panel(view: &ClusterSignal) -> AnyView {
 
 fn scans_automatically(view: &ClusterView) -> bool {
     let status = view.leader_member().and_then(|leader| leader.status.as_ref());
-    status.is_some_and(|status| status.db_size_in_use.0 <= AUTOMATIC_BYTES)
-        && !view.members.iter().any(|member| member.has_alarm(CORRUPT))
+    status.is_some_and(|status| status.db_size_in_use.0 <= AUTOMATIC_BYTES) && !has_alarm(view, CORRUPT)
 }
 
 fn summary(usage: Option<&KeyUsage>) -> String {

@@ -1,6 +1,6 @@
 //! Each member's database size against the quota, and the operations that free space.
 
-use super::{number, start_button};
+use super::{has_alarm, number, start_button};
 use crate::{
     components::{
         badge::Tone,
@@ -39,7 +39,7 @@ pub(super) fn panel(view: ClusterSignal, operator: bool) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let full = {
         let view = view.clone();
-        memo(move || view.with(|v| v.members.iter().any(|member| member.has_alarm(NOSPACE))))
+        memo(move || view.with(|v| has_alarm(v, NOSPACE)))
     };
     let rows = memo(move || view.with(|v| v.members.iter().map(|m| row(v, m, operator)).collect::<Vec<_>>()));
     let navigator = Navigator::get();
@@ -75,7 +75,10 @@ fn no_space(id: &ClusterId) -> AnyView {
             <div>
                 <p class="note-title">"NOSPACE alarm: the cluster accepts only reads and deletes"</p>
                 <p>"Reclaiming space compacts the history, defragments each member and disarms the alarm."</p>
-                {start_button(id, OperationKind::ReclaimSpace, Look::Primary, "Reclaim space…")}
+                <div class="form-actions">
+                    {start_button(id, OperationKind::ReclaimSpace, Look::Primary, "Reclaim space…")}
+                    {start_button(id, OperationKind::EditSettings, Look::Plain, "Raise quota…")}
+                </div>
             </div>
         </div>
     }

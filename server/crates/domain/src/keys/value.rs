@@ -240,7 +240,7 @@ pub struct DiffQuery {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ValueDiff {
-    /// Line diff. JSON is indented first, Kubernetes objects are shown as YAML, and other binary values as hex.
+    /// Line diff. JSON is indented first, and binary values are shown as hex.
     pub lines: Vec<DiffLine>,
     /// The bytes are identical.
     pub same: bool,
@@ -248,6 +248,30 @@ pub struct ValueDiff {
     pub same_json: bool,
     /// The values were truncated for the comparison.
     pub cut: bool,
+    /// The same comparison as YAML, if the values are Kubernetes objects in protobuf.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub yaml: Option<YamlDiff>,
+}
+
+/// The difference between two decoded Kubernetes objects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct YamlDiff {
+    /// Line diff.
+    pub lines: Vec<DiffLine>,
+    /// The YAML was truncated for the comparison.
+    pub cut: bool,
+}
+
+impl ValueDiff {
+    /// Replaces the lines with those of the YAML, if there is one.
+    #[must_use]
+    pub fn prefer_yaml(mut self) -> Self {
+        if let Some(yaml) = self.yaml.take() {
+            (self.lines, self.cut) = (yaml.lines, yaml.cut);
+        }
+        self
+    }
 }
 
 /// The most bytes that each text of a merge has: what etcd takes at most by default (`--max-request-bytes`).

@@ -173,18 +173,19 @@ mod tests {
     #[test]
     fn a_diff_compares_yaml_unless_that_hides_the_change() {
         let changed = |from: &[u8], to: &[u8]| -> Vec<String> {
-            let lines = diff(from, to).lines.into_iter();
+            let lines = diff(from, to).prefer_yaml().lines.into_iter();
             lines.filter(|line| line.change != DiffChange::Same).map(|line| line.text).collect()
         };
         assert_eq!(changed(&deployment(1), &deployment(2)), ["  replicas: 1", "  replicas: 2"]);
         assert_eq!(changed(b"", &deployment(1))[0], "apiVersion: apps/v1");
+        assert!(diff(&deployment(1), &deployment(2)).lines[0].text.starts_with("0000"), "the API's lines stay hex");
         let unknown = |value| stored("v1", "Namespace", &[0x70, value]);
         assert!(changed(&unknown(1), &unknown(2))[0].starts_with("0000"));
     }
 
     #[test]
     fn only_decodable_built_in_kinds_offer_yaml() {
-        let forms = |value: &[u8]| {
+        let forms = |value: &[u8], asked| {
             let meta = KeyMeta {
                 create_revision: Wide(1),
                 mod_revision: Wide(1),
@@ -193,12 +194,13 @@ mod tests {
                 size: None,
                 changed_at: None,
             };
-            let view = show(ValueView::masked(Key::raw("/a"), meta, Wide(1)), value, None, false);
+            let view = show(ValueView::masked(Key::raw("/a"), meta, Wide(1)), value, asked, false);
             (view.form, view.forms.contains(&Form::Yaml), view.is_text)
         };
-        assert_eq!(forms(SERVICE), (Form::Yaml, true, false));
+        assert_eq!(forms(SERVICE, Some(Form::Yaml)), (Form::Yaml, true, false));
+        assert_eq!(forms(SERVICE, None), (Form::Hex, true, false), "the API's default");
         for other in [stored("networking.example.com/v1", "Ingress", b""), stored("v1", "Pod", &[0xff; 9])] {
-            assert_eq!(forms(&other), (Form::Hex, false, false));
+            assert_eq!(forms(&other, Some(Form::Yaml)), (Form::Hex, false, false));
         }
     }
 
