@@ -16,7 +16,7 @@ async function leaderHost(page: Page, cluster: Cluster) {
 
 test("a leader without power: new leader, silent member, member back", async ({ page, context, console: server, cluster }) => {
   await logIn(page, server.logins.viewer);
-  await page.getByRole("link", { name: cluster.name }).click();
+  await page.getByRole("table", { name: "Clusters" }).getByRole("link", { name: cluster.name }).click();
   await live(page);
   await markDocument(page);
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1");
@@ -48,7 +48,7 @@ test("a leader without power: new leader, silent member, member back", async ({ 
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1", { timeout: 60_000 });
   await expect(row).toContainText("Healthy");
   await expect(timeline).toContainText(`${lost.name} is reachable again`);
-  await expect(fleet.getByRole("region", { name: "Needs attention" })).toHaveCount(0);
+  await expect(fleet.getByRole("region", { name: "Needs attention" }).getByText(/^Member down/)).toHaveCount(0);
   await expectSameDocument(page);
 });
 

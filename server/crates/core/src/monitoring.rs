@@ -22,7 +22,7 @@ use quorate_domain::{
     snapshots::BackupHealth,
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -39,6 +39,7 @@ area! {
     Monitoring { hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, operations: Operations, jobs: Jobs }
     state {
         backup_status: watch::Sender<Arc<BTreeMap<ClusterId, BackupHealth>>>,
+        taking_snapshots: watch::Sender<HashSet<ClusterId>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
         inspections: Mutex<inspection::Inspections>,
@@ -49,7 +50,11 @@ area! {
 impl Monitoring {
     pub(crate) fn start_jobs(&self) {
         self.jobs.every("backup_status", BACKUPS_EVERY, self, |service| async move {
+            // Before and after, because a snapshot can start or end in between.
+            let mut taking = service.store.snapshots_taking().await?;
             let healths = service.backups.all_backup_healths().await?;
+            taking.extend(service.store.snapshots_taking().await?);
+            service.taking_snapshots.send_replace(taking.into_iter().filter_map(|snapshot| snapshot.cluster).collect());
             Ok(service.backup_status.send_replace(Arc::new(healths.into_iter().collect())))
         });
         // The first poll comes first, because it decides whether drift can be read.

@@ -111,14 +111,21 @@ impl Monitoring {
                 thresholds: &settings.thresholds,
                 now,
             };
-            add(Some(view), settings, evaluate(&observed));
+            let mut evaluation = evaluate(&observed);
+            // The backup status omits a failure during the next attempt, which can fail too.
+            if self.taking_snapshots.borrow().contains(&view.id)
+                && observed.backups.is_some_and(|health| health.overdue_since.is_none() && health.problem.is_empty())
+            {
+                evaluation.undecided.extend([FindingCode::BackupFailed, FindingCode::BackupOverdue]);
+            }
+            add(Some(view), settings, evaluation);
         }
 
         let watched: HashSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
         let is_watched = |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| watched.contains(id));
         // An installation, for example, can pause before its cluster is registered.
         let others = operations.iter().filter(|operation| !is_watched(&operation.cluster));
-        let mut findings: Vec<Finding> = others.filter_map(|operation| paused_operation(operation, now)).collect();
+        let mut findings: Vec<Finding> = others.filter_map(|operation| paused_elsewhere(operation, now)).collect();
         findings.extend(self.jobs.stopped().into_iter().map(stopped_job));
         add(None, &defaults, Evaluation { findings, undecided: Vec::new() });
 
@@ -144,6 +151,15 @@ fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Findi
         dismissed: settings.dismisses(&finding),
         finding,
     }
+}
+
+/// Everyone sees the console's findings, but not everyone may see an operation on a cluster.
+fn paused_elsewhere(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
+    let mut finding = paused_operation(operation, now)?;
+    if operation.cluster.is_some() {
+        finding.evidence = "An operation needs a decision. Open the operation for details.".to_owned();
+    }
+    Some(finding)
 }
 
 /// Leaves out the job's error, which can name a cluster that the reader may not see.

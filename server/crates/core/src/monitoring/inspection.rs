@@ -9,7 +9,7 @@ use quorate_domain::{
     findings::{Disk, Inspection},
 };
 use quorate_remote::Command;
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
 const DISKS_EVERY: Duration = Duration::from_secs(60);
@@ -113,10 +113,10 @@ impl Monitoring {
     async fn disk(&self, member: &ClusterMemberRecord) -> Option<Disk> {
         let host = member.host.as_ref().filter(|_| !member.data_dir.is_empty())?;
         let host = self.hosts.connected(host).await.ok()?;
-        // Only a data directory below a private directory needs sudo.
-        for root in [false, true] {
-            let df = Command::new(["df", "--output=size,avail", "--block-size=1", "--", member.data_dir.as_str()]);
-            let output = host.run(df.root_if(root).deadline(DEADLINE)).await.ok()?;
+        // Below a private directory, a parent stands in: sudo once a minute would flood the host's authentication log.
+        for directory in Path::new(&member.data_dir).ancestors() {
+            let df = Command::new(["df", "--output=size,avail", "--block-size=1", "--", directory.to_str()?]);
+            let output = host.run(df.deadline(DEADLINE)).await.ok()?;
             let numbers: Vec<u64> = output.text().split_whitespace().filter_map(|word| word.parse().ok()).collect();
             if let [size, free] = numbers[..] {
                 return Some(Disk { member: member.name.clone(), size, free });

@@ -3,9 +3,10 @@
 use crate::snapshots::Stage;
 use quorate_core::{Actor, act};
 use quorate_domain::{
-    Problem, Scope,
+    Problem, Scope, SnapshotId,
     findings::{Alert, AlertState, FindingCode},
     fleet::NewMaintenance,
+    snapshots::{Snapshot, SnapshotState},
 };
 use quorate_testkit::{
     etcd::PATIENCE,
@@ -60,6 +61,30 @@ async fn quorum_loss_gives_one_alert_after_the_maintenance_window_and_across_a_r
     alerts_after(&stage, 0).await;
     let alerts = alerts_after(&stage, 60).await;
     assert_eq!(alerts, [Alert { resolved_at: Some(stage.console.now()), ..alert }]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_a_new_attempt_does_not_resolve_a_failed_snapshot() {
+    let stage = Stage::raise(1, 0).await;
+    let good = stage.taken().await;
+    for attempt in 1..=2 {
+        stage.clock.advance(1000);
+        let (id, name) = (SnapshotId::from_random([attempt; 10]), format!("attempt-{attempt}.db"));
+        let row = Snapshot { id, name, state: SnapshotState::Taking, at: stage.console.now(), ..good.clone() };
+        let mut tx = stage.store.begin().await.expect("a transaction");
+        tx.insert_snapshot(&row).await.expect("a snapshot");
+        tx.commit().await.expect("commit");
+        until(PATIENCE, "the attempt is seen", async || !has_finding(&stage, FindingCode::BackupFailed).await).await;
+        alerts_after(&stage, 10).await;
+
+        let mut tx = stage.store.begin().await.expect("a transaction");
+        tx.fail_snapshot(&row.id, "timed out").await.expect("a failure");
+        tx.commit().await.expect("commit");
+        until(PATIENCE, "the failure is seen", async || has_finding(&stage, FindingCode::BackupFailed).await).await;
+        let alerts = alerts_after(&stage, 10).await;
+        let states: Vec<_> = alerts.iter().map(|alert| (alert.finding.code, alert.resolved_at)).collect();
+        assert_eq!(states, [(FindingCode::BackupFailed, None)], "attempt {attempt}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
