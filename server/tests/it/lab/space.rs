@@ -31,12 +31,14 @@ fi
 systemctl restart etcd"#;
 
 impl Cluster {
-    async fn with_small_quota(layout: &str) -> Self {
+    async fn with_small_quota(layout: &str, live_megabytes: usize) -> Self {
         let cluster = Self::adopted(layout, 3, 3).await;
+        cluster.site.etcdctl(0, &format!("put account {ORIGINAL}")).await;
+        cluster.write_megabytes("live/$i", live_megabytes).await;
         for host in cluster.site.lab.hosts() {
             cluster.site.lab.exec(host, CONFIGURE).await;
         }
-        cluster.site.etcdctl(0, &format!("--command-timeout=30s put account {ORIGINAL}")).await;
+        cluster.site.etcdctl(0, "--command-timeout=30s get account").await;
         cluster.healthy(3).await;
         cluster
     }
@@ -51,8 +53,8 @@ impl Cluster {
         self.on_first(&format!("for i in $(seq {count}); do {put} || break; done")).await;
     }
 
-    async fn fill_to_alarm(&self, key: &str) {
-        self.write_megabytes(key, 60).await;
+    async fn fill_to_alarm(&self) {
+        self.write_megabytes("history", 60).await;
         self.expect_alarm("NOSPACE").await;
     }
 
@@ -106,7 +108,7 @@ impl Cluster {
 }
 
 async fn maintain(layout: &str) {
-    let cluster = Cluster::with_small_quota(layout).await;
+    let cluster = Cluster::with_small_quota(layout, 0).await;
     let site = &cluster.site;
 
     cluster.write_megabytes("history", 6).await;
@@ -116,7 +118,7 @@ async fn maintain(layout: &str) {
     cluster.run("defragment", cluster.alone()).await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
-    cluster.fill_to_alarm("history").await;
+    cluster.fill_to_alarm().await;
     cluster.run("reclaim_space", cluster.alone()).await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
@@ -182,9 +184,9 @@ async fn soak_maintenance_on_the_other_layouts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raised() {
-    let cluster = Cluster::with_small_quota("yaml").await;
+    let cluster = Cluster::with_small_quota("yaml", 20).await;
     let app = &cluster.site.app;
-    cluster.fill_to_alarm("live/$i").await;
+    cluster.fill_to_alarm().await;
     let operation = app.start_operation("reclaim_space", cluster.alone()).await;
     let paused = app.rest(&operation, PATIENCE).await;
     let reason = paused["summary"]["reason"].to_string();
@@ -199,8 +201,8 @@ async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raise
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_both_alarms_end_although_the_console_is_killed_in_every_step() {
-    let mut cluster = Cluster::with_small_quota("yaml").await;
-    cluster.fill_to_alarm("history").await;
+    let mut cluster = Cluster::with_small_quota("yaml", 0).await;
+    cluster.fill_to_alarm().await;
     let operation = cluster.site.app.start_operation("reclaim_space", cluster.alone()).await;
     sigkill_in_every_step(&mut cluster.site, &operation).await;
     cluster.assert_writable_and_intact(3 << 20).await;
@@ -212,8 +214,8 @@ async fn soak_both_alarms_end_although_the_console_is_killed_in_every_step() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_runbooks_end_both_alarms() {
-    let cluster = Cluster::with_small_quota("yaml").await;
-    cluster.fill_to_alarm("history").await;
+    let cluster = Cluster::with_small_quota("yaml", 0).await;
+    cluster.fill_to_alarm().await;
     cluster.run_runbook("reclaim_space").await;
     cluster.assert_writable_and_intact(3 << 20).await;
     cluster.alter_database().await;
