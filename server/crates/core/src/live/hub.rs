@@ -39,6 +39,8 @@ pub(super) struct Hub {
     views: Mutex<BTreeMap<ClusterId, Shown>>,
     picture: Mutex<Picture>,
     watchers: watch::Sender<usize>,
+    /// Each poller with a shortened tick holds a clone, so the reference count is their number.
+    pub hurried: Arc<()>,
 }
 
 /// A cluster as it is shown.
@@ -86,6 +88,7 @@ impl Hub {
             views: Mutex::default(),
             picture: Mutex::default(),
             watchers: watch::Sender::new(0),
+            hurried: Arc::default(),
         }
     }
 

@@ -54,6 +54,12 @@ pub(super) fn tick(view: &ClusterView, watched: bool, answers_late: bool, dead_v
     }
 }
 
+/// Lengthens a shortened tick so that all `hurried` clusters together are polled at most 400 times per second. Otherwise an
+/// overloaded console would see timeouts everywhere, poll 20 times as often, and never recover.
+pub(super) fn shared_tick(tick: Duration, hurried: usize) -> Duration {
+    tick.max(Duration::from_micros(2500).mul_f64(hurried as f64).min(IDLE))
+}
+
 /// When a tick that began at `began` is over: at the cluster's own moment, at most half a tick earlier or later. Where something
 /// happens nobody waits for that.
 pub(super) fn due(cluster: &ClusterId, began: Instant, tick: Duration) -> Instant {
@@ -118,6 +124,12 @@ mod tests {
         let seconds: BTreeSet<u64> = (0..200).map(|n| first(n, 200).as_secs()).collect();
         assert!(seconds.len() >= 20, "{seconds:?}");
         assert!((0..200).all(|n| first(n, 5000) < SCRAPE_EVERY));
+    }
+
+    #[test]
+    fn many_unhealthy_clusters_share_the_fast_polls() {
+        assert_eq!([1, 50, 5000].map(|hurried| shared_tick(HURRIED, hurried)), [HURRIED, HURRIED, IDLE]);
+        assert_eq!(shared_tick(HURRIED, 800).as_secs_f64().round(), 2.0);
     }
 
     #[test]

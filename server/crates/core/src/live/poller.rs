@@ -12,7 +12,7 @@ use super::{
     events::{events, tells_something, term_lags},
     hub::Hub,
     link::Link,
-    pace::{LARGE_FLEET, due, tick},
+    pace::{IDLE, LARGE_FLEET, WATCHED, due, shared_tick, tick},
     recorder::Batch,
     sampler::Sampler,
 };
@@ -74,6 +74,7 @@ pub(super) struct Poller {
     inputs: watch::Receiver<Inputs>,
     watchers: watch::Receiver<usize>,
     watched: bool,
+    hurried: Option<Arc<()>>,
     lines: Vec<Line>,
     next_line: u64,
     reconnects: u64,
@@ -143,6 +144,7 @@ impl Poller {
             inputs,
             watchers,
             watched: false,
+            hurried: None,
             lines: Vec::new(),
             next_line: 0,
             reconnects: 0,
@@ -449,6 +451,9 @@ impl Poller {
         let late = self.lines.iter().any(|l| l.pending && l.expected);
         self.watched = self.is_watched();
         let tick = tick(&view, self.watched, late, self.dead_views);
+        let usual = if self.watched { WATCHED } else { IDLE };
+        self.hurried = (tick < usual).then(|| self.hub.hurried.clone());
+        let tick = shared_tick(tick, self.hurried.as_ref().map_or(0, Arc::strong_count));
         view.tick_millis = u32::try_from(tick.as_millis()).unwrap_or(u32::MAX);
         self.sampler.lock().ring.note(&view);
         self.tell(view, taken_at);

@@ -1,7 +1,7 @@
 //! The pure rules of the poller; polling itself is tested with real processes in `tests/`.
 
 use super::{
-    super::pace::{HURRIED, IDLE, LONGEST, WATCHED, tick},
+    super::pace::{HURRIED, LONGEST, tick},
     *,
 };
 use crate::live::assemble::tests::{CLUSTER, REFUSED, Says, Stage, no_leader, says};
