@@ -1,6 +1,6 @@
 //! The versions that a member reports, its feature gates, and etcd's downgrade API.
 
-use crate::{client::MemberClient, error::EtcdError, http};
+use crate::{client::MemberClient, error::EtcdError, http, members::ListedMember};
 use etcd_client::DowngradeOptions;
 use quorate_domain::version::Version;
 use serde_json::Value;
@@ -43,6 +43,19 @@ impl MemberClient {
             Some((name.to_owned(), rest.ends_with(" 1")))
         });
         Ok(gates.collect())
+    }
+
+    /// Updates a member with its current peer URLs, which makes every member write it to the v3 store again.
+    ///
+    /// # Errors
+    /// [`EtcdError`].
+    pub async fn save_member(&self, member: &ListedMember, deadline: Duration) -> Result<(), EtcdError> {
+        let (id, urls) = (member.id.0, member.peer_urls.clone());
+        let request = self.call(deadline, async move |etcd| {
+            etcd.cluster_client().member_update(id, urls).await?;
+            Ok(())
+        });
+        request.await
     }
 
     /// Enables a downgrade to the line of `to`, or cancels a downgrade if `to` is `None`.

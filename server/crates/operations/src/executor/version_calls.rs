@@ -7,7 +7,7 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::version::Version;
-use quorate_etcd::{MemberClient, Versions};
+use quorate_etcd::{EtcdError, MemberClient, Versions};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -67,10 +67,21 @@ impl StepExecutor {
                 _ => client.set_downgrade(to, DEADLINE).await,
             }
         };
-        request.await.map_err(|error| match error.passes() {
-            true => OperationError::MemberDown(error.to_string()),
-            false => OperationError::Verify(error.to_string()),
-        })
+        request.await.map_err(repeatable)
+    }
+
+    /// Makes every member write the voting members to its v3 store.
+    pub(super) async fn save_members(&self, place: &Place, cluster: &ClusterTarget) -> Result<(), OperationError> {
+        let seen = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
+        let client = self.planner.leader_client(cluster, &seen).await.map_err(OperationError::MemberDown)?;
+        for member in seen.list.members.iter().filter(|member| !member.is_learner) {
+            self.say(
+                place,
+                format!("$ etcdctl member update {} --peer-urls={}", member.id, member.peer_urls.join(",")),
+            );
+            client.save_member(member, DEADLINE).await.map_err(repeatable)?;
+        }
+        Ok(())
     }
 
     async fn versions(&self, cluster: &ClusterTarget, member: &str) -> Result<Versions, String> {
@@ -82,6 +93,15 @@ impl StepExecutor {
         let member = cluster.members.iter().find(|member| member.name == name);
         let member = member.ok_or_else(|| format!("{name} is not a member of {}", cluster.name))?;
         self.planner.client(cluster, member).await.map_err(|why| format!("{name}: {why}"))
+    }
+}
+
+/// The error of a request that is safe to repeat.
+fn repeatable(error: EtcdError) -> OperationError {
+    if error.passes() {
+        OperationError::MemberDown(error.to_string())
+    } else {
+        OperationError::Verify(error.to_string())
     }
 }
 

@@ -50,6 +50,18 @@ pub fn downgrade(login: &Login, cluster: &ClusterTarget, to: Option<Version>) ->
     format!("{} || true", ctl(login, &words))
 }
 
+/// Updates each voting member with its current peer URLs.
+pub fn save_members(login: &Login, cluster: &ClusterTarget) -> String {
+    let endpoints = cluster.endpoints();
+    let member = |verb: &str| ctl(login, &["--endpoints", &endpoints, "member", verb]);
+    format!(
+        "{} | awk -F', ' '$6 == \"false\" {{ print $1, $4 }}' |\n\
+         while read -r id urls; do {}\" $id --peer-urls='$urls'\"; done",
+        member("list"),
+        member("update")
+    )
+}
+
 /// Wraps the script of a lane so that a failure runs the lane's rollback.
 pub fn rolling_back(plan: &Plan, login: &Login, lane: &Lane, body: &str) -> String {
     let untouched = lane.undo_unless.as_ref().map_or_else(|| "false".into(), |c| condition_script(login, c));

@@ -167,6 +167,10 @@ impl Builder<'_> {
             self.cluster_step("cluster_version".into(), title, settle, Vec::new());
         }
         if to.line() == WITHOUT_V2 {
+            // etcd before 3.5.20 leaves promoted members as learners in the v3 store, and 3.6 does not start with two. A
+            // later 3.5 corrects an entry only when that member restarts or is updated.
+            let save = vec![Effect::SaveMembers { cluster: self.target.clone() }.into()];
+            self.cluster_step("save_members".into(), "Write the member list to the v3 store".into(), save, Vec::new());
             self.remove_v2(v2);
         }
     }

@@ -55,7 +55,7 @@ fn everything_is_staged_first_and_the_expected_leader_is_last_on_each_release() 
     assert!(plan.startable(), "{:?}", plan.checks);
     let expected = "snapshot keep stage_3.5.36 stage_3.6.17 stage_3.7.4 \
         upgrade_lab2_3.5.36 upgrade_lab3_3.5.36 upgrade_lab1_3.5.36 \
-        cluster_version check_v2_lab1 check_v2_lab3 check_v2_lab2 \
+        cluster_version save_members check_v2_lab1 check_v2_lab3 check_v2_lab2 \
         upgrade_lab1_3.6.17 upgrade_lab3_3.6.17 upgrade_lab2_3.6.17 cluster_version_3.6 \
         upgrade_lab2_3.7.4 upgrade_lab3_3.7.4 upgrade_lab1_3.7.4 cluster_version_3.7 verify record clean_up";
     assert_eq!(keys(&plan), expected);
