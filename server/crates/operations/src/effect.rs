@@ -295,6 +295,11 @@ pub enum Effect {
         /// The change.
         call: AuthCall,
     },
+    /// Updates each voting member with its current peer URLs, so that all members write it to their v3 store.
+    SaveMembers {
+        /// The cluster.
+        cluster: ClusterTarget,
+    },
     /// A request to etcd's downgrade API.
     Downgrade {
         /// The cluster.

@@ -225,6 +225,7 @@ impl StepExecutor {
             Effect::Keys { cluster, call } => self.keys_call(place, cluster, call).await,
             Effect::Auth { cluster, call } => self.auth_call(place, cluster, call).await,
             Effect::Space { cluster, call } => self.space_call(place, cluster, call).await,
+            Effect::SaveMembers { cluster } => self.save_members(place, cluster).await,
             Effect::Downgrade { cluster, to } => self.set_downgrade(place, cluster, *to).await,
             Effect::Snapshot(work) => self.snapshot_work(place, work).await,
             Effect::Pki(work) => self.pki_work(place, work).await,

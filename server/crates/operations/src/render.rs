@@ -103,6 +103,9 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         }
         Effect::Auth { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Space { call, .. } => EffectView::Etcd { call: call.summary() },
+        Effect::SaveMembers { .. } => {
+            EffectView::Etcd { call: "member update <id> --peer-urls=<unchanged>  # each voting member".into() }
+        }
         Effect::Downgrade { to, .. } => EffectView::Etcd { call: downgrade_command(*to) },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::SshKey(work) => EffectView::Record { what: work.words(&host) },

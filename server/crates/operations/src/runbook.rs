@@ -210,6 +210,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Keys { cluster, call } => by_hand(cluster, call),
         Effect::Auth { cluster, call } => auth::call(login, cluster, call),
         Effect::Space { cluster, call } => space::call(login, cluster, call),
+        Effect::SaveMembers { cluster } => version::save_members(login, cluster),
         Effect::Downgrade { cluster, to } => version::downgrade(login, cluster, *to),
         Effect::Snapshot(work) => snapshots::work(logins, login, work),
         Effect::Pki(work) => pki::script(work, Some(login)),

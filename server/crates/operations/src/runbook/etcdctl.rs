@@ -115,6 +115,7 @@ fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
     let done = lane.actions.iter().filter_map(|action| match &action.effect {
         Effect::Member { cluster, .. }
         | Effect::Canary { cluster, .. }
+        | Effect::SaveMembers { cluster }
         | Effect::Downgrade { cluster, .. }
         | Effect::ClearAlarms { cluster, .. }
         | Effect::Space { cluster, .. }
