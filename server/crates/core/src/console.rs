@@ -90,7 +90,21 @@ impl Console {
         let notifications = Notifications::new(&context, ());
         let jobs = Jobs::new(context.clone());
         let monitoring = Monitoring::new(&context, (&hosts, &clusters, &pki, &backups, &operations, &jobs));
-        Self { audit, auth, hosts, clusters, history, pki, backups, keys, operations, notifications, jobs, monitoring, context }
+        Self {
+            audit,
+            auth,
+            hosts,
+            clusters,
+            history,
+            pki,
+            backups,
+            keys,
+            operations,
+            notifications,
+            jobs,
+            monitoring,
+            context,
+        }
     }
 
     /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Once per process.

@@ -25,9 +25,9 @@ mod permissions;
 mod served;
 mod snapshot;
 mod status;
-mod version;
-mod v2;
 pub mod stride;
+mod v2;
+mod version;
 pub mod window;
 mod wire;
 

@@ -52,7 +52,9 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::CopyKeys(params) => Box::pin(copy_keys::plan(planner, params)),
         P::Defragment(params) => Box::pin(defragment::plan(planner, params)),
         P::DeleteKeys(params) => Box::pin(delete_keys::plan(planner, params)),
-        P::DowngradeCluster(params) => Box::pin(upgrade_cluster::plan(planner, OperationKind::DowngradeCluster, params)),
+        P::DowngradeCluster(params) => {
+            Box::pin(upgrade_cluster::plan(planner, OperationKind::DowngradeCluster, params))
+        }
         P::EditSettings(params) => Box::pin(edit_settings::plan(planner, params)),
         P::EnableTls(params) => Box::pin(enable_tls::plan(planner, params)),
         P::FinishRemoval(params) => Box::pin(finish_removal::plan(planner, params)),
@@ -86,8 +88,21 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
     use OperationKind as K;
     match kind {
         // A restart needs a typed confirmation if no voter can take over.
-        K::AddMember | K::Defragment | K::ReclaimSpace | K::EditSettings | K::EnableTls | K::RollingRestart | K::RotateCa | K::UpdateMemberUrls | K::UpgradeCluster | K::DowngradeCluster => {
-            if plan.confirm.is_some() { Gap::Seconds(10) } else { Gap::HANDOVER }
+        K::AddMember
+        | K::Defragment
+        | K::ReclaimSpace
+        | K::EditSettings
+        | K::EnableTls
+        | K::RollingRestart
+        | K::RotateCa
+        | K::UpdateMemberUrls
+        | K::UpgradeCluster
+        | K::DowngradeCluster => {
+            if plan.confirm.is_some() {
+                Gap::Seconds(10)
+            } else {
+                Gap::HANDOVER
+            }
         }
         // These wait for a user to open the cluster.
         K::RescueCluster | K::RestoreInPlace => Gap::Seconds(600),

@@ -3,7 +3,20 @@
 use std::{fs, path::Path};
 
 /// Each may use those before it. Modules that are not listed are shared, and may use none.
-const ORDER: [&str; 12] = ["audit", "auth", "hosts", "clusters", "history", "pki", "backups", "keys", "operations", "monitoring", "notifications", "console"];
+const ORDER: [&str; 12] = [
+    "audit",
+    "auth",
+    "hosts",
+    "clusters",
+    "history",
+    "pki",
+    "backups",
+    "keys",
+    "operations",
+    "monitoring",
+    "notifications",
+    "console",
+];
 
 /// The top-level modules that `source` names through `crate::`, outside its tests.
 fn dependencies(source: &str) -> Vec<&str> {

@@ -115,7 +115,9 @@ fn needs(kind: OperationKind) -> Option<(Access, Needed)> {
         | K::RotateCa
         | K::UpgradeCluster => (Configuration, All),
         K::AddMember | K::ReplaceMember => (Configuration, One("You must update initial-cluster on some members")),
-        K::RepairCorruption | K::RepairDrift | K::UpdateMemberUrls => (Configuration, One("Not available for some members")),
+        K::RepairCorruption | K::RepairDrift | K::UpdateMemberUrls => {
+            (Configuration, One("Not available for some members"))
+        }
         K::RescueCluster => (Configuration, One("Some members are left out, and you must stop them")),
         K::RollingRestart => (Service, One("Not available for some members")),
         K::RemoveMember | K::ShrinkCluster | K::UninstallCluster => (Service, Optional("You must stop etcd yourself")),
@@ -139,7 +141,10 @@ fn needs(kind: OperationKind) -> Option<(Access, Needed)> {
 fn version(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
     use OperationKind as K;
     let changes_members = needs(kind).is_some() || matches!(kind, K::MoveLeader | K::PromoteMember);
-    if record.version >= Version::OLDEST_MANAGED || !changes_members || matches!(kind, K::RepairCorruption | K::UninstallCluster | K::UpgradeCluster) {
+    if record.version >= Version::OLDEST_MANAGED
+        || !changes_members
+        || matches!(kind, K::RepairCorruption | K::UninstallCluster | K::UpgradeCluster)
+    {
         return None;
     }
     refused(format!("The cluster runs etcd {}", record.version), "Upgrade etcd to 3.5 or later")
