@@ -220,7 +220,7 @@ async function withFleet(clusters, measure) {
     const idle = await share(pid, 2 * SECONDS);
     return await measure({ server, pid, api, all, seeded, startup, idle, idleMemory: rss(pid) });
   } finally {
-    // One that is stopped ends only once it goes on.
+    // A process that received SIGSTOP cannot exit until it is resumed.
     for (const { pid } of etcd.members) process.kill(pid, "SIGCONT");
     await server.stop();
     rmSync(dataDir, { recursive: true, force: true });
