@@ -96,26 +96,27 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
         let words: Vec<&str> = verb.iter().copied().chain(["QUORATE_ID"]).collect();
         etcdctl(login, cluster, &words).replace("QUORATE_ID'", "'\"$id\"")
     };
-    // Braces: it stands behind what makes it unnecessary.
-    let retried = |command: String| {
-        format!("{{ SECONDS=0; until {command}; do [ $SECONDS -lt {seconds} ] || exit 1; sleep 1; done; }}")
+    // A change can succeed although etcdctl fails, as when the member that was asked is the one that is removed.
+    let ensure = |done: String, command: String| {
+        format!(
+            "SECONDS=0\nuntil {done} >/dev/null || {command} || {{ {list} && {done} >/dev/null; }}; do\n\
+             [ $SECONDS -lt {seconds} ] || exit 1; sleep 1\ndone"
+        )
     };
     match call {
         MemberCall::AddLearner(m) => {
             let peer_urls = format!("--peer-urls={}", m.peer_url);
             let add = etcdctl(login, cluster, &["member", "add", &m.name, "--learner", &peer_urls]);
-            format!("{list}\n{} >/dev/null || {}", grep(m), retried(add))
+            format!("{list}\n{}", ensure(grep(m), add))
         }
-        MemberCall::Promote(m) => format!(
-            "{}\n{} | grep -v ', true$' >/dev/null || {}",
-            known(m),
-            grep(m),
-            retried(with_id(&["member", "promote"]))
-        ),
+        MemberCall::Promote(m) => {
+            let voter = format!("{} | grep -v ', true$'", grep(m));
+            format!("{}\n{}", known(m), ensure(voter, with_id(&["member", "promote"])))
+        }
         MemberCall::Remove(m) => format!(
-            "{list}\nid=$({} || true)\nif [ -n \"$id\" ]; then {}; fi",
+            "{list}\nid=$({} || true)\n{}",
             id_of(m),
-            retried(with_id(&["member", "remove"]))
+            ensure(format!("! {}", grep(m)), with_id(&["member", "remove"]))
         ),
         MemberCall::MoveLeader(m) => format!("{}\n{}", known(m), with_id(&["move-leader"])),
         MemberCall::StepAside(m) => {
@@ -132,13 +133,10 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
                 with_id(&["move-leader"])
             )
         }
-        MemberCall::UpdatePeer { member: m, to, .. } => format!(
-            "{}\n{} | grep -F {} >/dev/null || {}",
-            known(m),
-            grep(m),
-            word(&format!(", {to}, ")),
-            retried(with_id(&["member", "update", &format!("--peer-urls={to}")]))
-        ),
+        MemberCall::UpdatePeer { member: m, to, .. } => {
+            let updated = format!("{} | grep -F {}", grep(m), word(&format!(", {to}, ")));
+            format!("{}\n{}", known(m), ensure(updated, with_id(&["member", "update", &format!("--peer-urls={to}")])))
+        }
     }
 }
 
@@ -205,6 +203,12 @@ mod tests {
             let script = call(&login, &cluster, &change, 0);
             assert!(ends(&script, &lists(&done)), "{script}");
             assert!(!ends(&script, &lists(&open)), "{script}");
+            let response_lost = format!(
+                "if [ -n \"${{sent-}}\" ]; then {}; else {} || {{ sent=1; return 1; }}; fi",
+                lists(&done),
+                lists(&open).replace("return 1", "false")
+            );
+            assert!(ends(&script, &response_lost), "{script}");
         }
     }
 
