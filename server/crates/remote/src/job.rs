@@ -160,9 +160,9 @@ while :; do
     *) break ;;
   esac
   # It wrote its result and is about to end; systemd sees that a moment later.
-  [ -s "$base/$1/rc" ] && [ $n -lt 200 ] || exit 45
+  [ -s "$base/$1/rc" ] && [ $n -lt 1000 ] || exit 45
   n=$((n + 1))
-  sleep 0.05
+  sleep 0.01
 done
 rm -rf -- "$base/$1"
 "#

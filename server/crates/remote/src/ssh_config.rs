@@ -15,6 +15,11 @@ pub(crate) const CONNECT_SECONDS: u64 = 10;
 /// A connection without sessions and tunnels is closed by ssh itself after this long, even if the console is dead.
 pub(crate) const IDLE_SECONDS: u64 = 60;
 
+/// OpenSSH's default ciphers with AES-GCM first: on CPUs with AES instructions, snapshots transfer several times faster than with
+/// ChaCha20. The list is explicit because the `^` prefix needs OpenSSH 8.1.
+const CIPHERS: &str =
+    "aes256-gcm@openssh.com,aes128-gcm@openssh.com,chacha20-poly1305@openssh.com,aes256-ctr,aes192-ctr,aes128-ctr";
+
 /// Files that a configuration refers to.
 pub(crate) struct Files<'a> {
     pub agent: &'a Path,
@@ -60,6 +65,7 @@ pub(crate) fn render(target: &Target, files: &Files<'_>) -> Result<String, Remot
         ("ControlPersist", idle.as_str()),
         ("PermitLocalCommand", "no"),
         ("EscapeChar", "none"),
+        ("Ciphers", CIPHERS),
         ("StreamLocalBindMask", "0177"),
         ("StreamLocalBindUnlink", "yes"),
         // sudo's and the tools' texts are read by `classify`.

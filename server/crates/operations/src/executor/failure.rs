@@ -36,10 +36,6 @@ pub(super) fn why(argv: &[String], status: i32, printed: &str) -> Option<&'stati
             "the host does not trust the download server's certificate: install the CA certificate on the \
              host, or upload the archive from the console",
         ),
-        ("sha256sum", 1) => Some(
-            "checksum mismatch, so the archive was not used: retry to download it again. If the mismatch \
-             repeats, do not trust this source",
-        ),
         (_, 124 | 137) => Some("the command timed out and was killed: check the host, then retry"),
         _ => None,
     }
@@ -59,7 +55,6 @@ mod tests {
         assert!(words("curl", 22, "curl: (22) The requested URL returned error: 503").contains("refused"));
         assert!(words("curl", 18, "").contains("interrupted"));
         assert!(words("curl", 23, "curl: (23) Failed writing body").contains("free some space"));
-        assert!(words("sha256sum", 1, "x: FAILED").contains("checksum"));
     }
 
     #[test]

@@ -71,12 +71,11 @@ pub fn download(release: &Release) -> Part {
         &part,
         &release.url(),
     ]);
-    let sum = format!("{}  {part}\n", release.sha256);
     with_archive(
         release,
         vec![
             curl.within(920).as_job().into(),
-            Run::new(["sha256sum", "--check", "--strict", "-"]).with_stdin(sum).within(60).into(),
+            files::verify(&part, &release.sha256).into(),
             Run::new(["mv", "--no-target-directory", &part, &release.archive()]).into(),
         ],
     )
@@ -91,9 +90,7 @@ pub fn push(release: &Release) -> Part {
         base_url: release.base_url.clone(),
         path: release.archive(),
     };
-    let sum = format!("{}  {}\n", release.sha256, release.archive());
-    let check = Run::new(["sha256sum", "--check", "--strict", "-"]).with_stdin(sum).within(60);
-    with_archive(release, vec![push.into(), check.into()])
+    with_archive(release, vec![push.into(), files::verify(&release.archive(), &release.sha256).into()])
 }
 
 fn with_archive(release: &Release, bring: Vec<Action>) -> Part {

@@ -3,6 +3,12 @@
 use super::{Part, undo_dir};
 use crate::effect::{Action, Condition, Effect, Run};
 
+/// $1 the SHA-256 in hex, $2 the file. OpenSSL is tried first because it uses the CPU's SHA instructions, which Debian 12's
+/// sha256sum does not.
+const VERIFY: &str = r#"openssl sha256 -r "$2" 2>/dev/null | grep -q "^$1 " ||
+printf '%s  %s\n' "$1" "$2" | sha256sum --check --strict - ||
+{ rm -f -- "$2"; echo 'checksum mismatch: the file was deleted. Retry; if the mismatch repeats, do not trust its source' >&2; exit 1; }"#;
+
 /// Who owns a file or directory and what its mode is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ownership {
@@ -19,6 +25,11 @@ impl Ownership {
     pub fn new(owner: &str, group: &str, mode: u32) -> Self {
         Self { owner: owner.into(), group: group.into(), mode }
     }
+}
+
+/// Verifies a transferred file. A wrong file is deleted, so that a retry transfers it again.
+pub fn verify(path: &str, sha256: &str) -> Run {
+    Run::new(["/bin/sh", "-c", VERIFY, "sh", sha256, path]).within(60)
 }
 
 /// Keeps a copy of `path` before it is replaced; undo brings the copy back.
@@ -95,6 +106,22 @@ mod tests {
         let old = put("/etc/etcd/etcd.conf", &who, "x", Some("y"), "tok");
         assert_eq!(old.actions.len(), 5, "kept whole before it is written");
         assert!(format!("{:?}", old.undo).contains("etc%etcd%etcd.conf"));
+    }
+
+    #[test]
+    fn only_a_file_with_the_right_checksum_is_kept_with_or_without_openssl() {
+        const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("a file");
+        for prelude in ["", "openssl() { return 127; }; "] {
+            for (content, intact) in [("abc", true), ("abd", false)] {
+                std::fs::write(&file, content).unwrap();
+                let mut argv = verify(file.to_str().unwrap(), ABC).argv;
+                argv[2].insert_str(0, prelude);
+                let output = std::process::Command::new(&argv[0]).args(&argv[1..]).output().unwrap();
+                assert_eq!((output.status.success(), file.exists()), (intact, intact), "{output:?}");
+            }
+        }
     }
 
     #[test]

@@ -203,9 +203,8 @@ impl Throwaway<'_> {
                 base_url: release.base_url.clone(),
                 path: archive.clone(),
             };
-            let sum = format!("{}  {archive}\n", release.sha256);
             actions.push(push.into());
-            actions.push(Run::new(["sha256sum", "--check", "--strict", "-"]).with_stdin(sum).within(60).into());
+            actions.push(super::files::verify(&archive, &release.sha256).into());
         }
         let (owner, group_of) = (user.to_owned(), group.to_owned());
         let path = format!("{room}/etcd.conf");

@@ -1,7 +1,7 @@
 //! A snapshot into a member's data directory, beside what is there. Invariant: nothing of the old data is deleted, only set aside
 //! within its own directory, which may be a mount point; what is restored is whole and synced before it gets its name.
 
-use super::Part;
+use super::{Part, files};
 use crate::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork};
 use quorate_domain::cluster::ClusterMemberRecord;
 
@@ -27,10 +27,6 @@ pub struct Begin<'a> {
     /// Revisions are raised by so many, and what was before is marked as compacted.
     pub bump: Option<u64>,
 }
-
-/// $1 the hash in hex, $2 the file: one that is not right goes, so that a retry brings it anew.
-const CHECK: &str = "printf '%s  %s\\n' \"$1\" \"$2\" | sha256sum --check --strict - \
-                     || { rm -f -- \"$2\"; echo 'checksum mismatch; retry to upload the file again'; exit 1; }";
 
 /// $1 where it is restored to, $2 its name once it is whole, $3 the same for its log or empty, $4 owner; then the command.
 const RESTORE: &str = "set -eu; part=$1 ready=$2 wal=$3 owner=$4; shift 4; \
@@ -90,7 +86,7 @@ impl Begin<'_> {
         let seconds = seconds_for(snapshot.bytes.0);
         let brought = vec![
             Action::from(Effect::Snapshot(bring)).unless(Condition::exists(&database)),
-            Run::new(["/bin/sh", "-c", CHECK, "sh", &snapshot.sha256, &database]).within(seconds).into(),
+            files::verify(&database, &snapshot.sha256).within(seconds).into(),
         ];
         self.prepare_from(brought, seconds, sealed)
     }

@@ -9,6 +9,8 @@ shift 4
 say() { printf '%s=%s\n' "$1" "$2"; }
 have() { command -v "$1" >/dev/null 2>&1; }
 file() { [ -f "$2" ] && say "$1" "$(head -c 65536 -- "$2" | base64 -w0)"; }
+# OpenSSL uses the CPU's SHA instructions, which Debian 12's sha256sum does not.
+sha256() { { openssl sha256 -r "$1" 2>/dev/null || sha256sum -- "$1"; } </dev/null | sed 's/ \*/  /'; }
 room() {
   at=$2
   while [ ! -e "$at" ] && [ "$at" != / ]; do at=${at%/*}; at=${at:-/}; done
@@ -33,7 +35,7 @@ have curl && say curl 1
 have tar && have gzip && say tar 1
 
 for binary in etcd etcdctl etcdutl; do
-  [ -f "$bin/$binary" ] && say binary "$(sha256sum -- "$bin/$binary")"
+  [ -f "$bin/$binary" ] && say binary "$(sha256 "$bin/$binary")"
 done
 [ -x "$bin/etcd" ] && say etcd_version "$(timeout 5 "$bin/etcd" --version 2>/dev/null </dev/null | head -n1)"
 if [ -d /run/systemd/system ]; then

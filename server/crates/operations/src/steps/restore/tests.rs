@@ -61,7 +61,7 @@ fn what_is_fetched_is_held_against_the_reviewed_digest_and_a_wrong_file_goes() {
 
 #[test]
 fn every_script_is_valid_shell() {
-    for script in [CHECK, RESTORE, MOVE_LOG, STOP, STOPPED] {
+    for script in [RESTORE, MOVE_LOG, STOP, STOPPED] {
         let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
         assert!(check.success(), "{script}");
     }
