@@ -48,6 +48,7 @@ pub struct Host {
     sessions: Semaphore,
     /// Set once sudo has refused a command because of `requiretty`.
     sudo_needs_terminal: AtomicBool,
+    sudo_rejected_password: AtomicBool,
     pub(crate) tunnels: Tunnels,
     pub(crate) root_shells: RootShells,
 }
@@ -64,7 +65,23 @@ impl Host {
         let tunnels = Tunnels::new(places.tunnels.clone());
         let (connection, sessions) = (Mutex::default(), Semaphore::new(SESSIONS));
         let (sudo_needs_terminal, root_shells) = (AtomicBool::new(false), RootShells::default());
-        Self { target, via, places, connection, sessions, sudo_needs_terminal, tunnels, root_shells }
+        let sudo_rejected_password = AtomicBool::new(false);
+        Self {
+            target,
+            via,
+            places,
+            connection,
+            sessions,
+            sudo_needs_terminal,
+            sudo_rejected_password,
+            tunnels,
+            root_shells,
+        }
+    }
+
+    /// Whether sudo rejected the stored password and has not accepted it since. More attempts could lock the account.
+    pub fn sudo_rejected_password(&self) -> bool {
+        self.sudo_rejected_password.load(Ordering::Relaxed)
     }
 
     pub(crate) fn target(&self) -> &Target {
@@ -272,8 +289,12 @@ impl Host {
         if let Input::PasswordThenFile(path) = &prepared.input {
             self.unstage(path).await;
         }
+        if matches!(result, Err(RemoteError::SudoPasswordWrong { .. })) {
+            self.sudo_rejected_password.store(true, Ordering::Relaxed);
+        }
         let output = result?;
         if command.root {
+            self.sudo_rejected_password.store(false, Ordering::Relaxed);
             self.root_shells.allow();
         }
         self.in_time(output, &command, started)

@@ -130,6 +130,13 @@ impl Monitoring {
             result.drift.clear();
             return Ok(());
         }
+        for host in record.members.iter().filter_map(|member| member.host.as_ref()) {
+            if let Ok(Ok(host)) = timeout(DEADLINE, self.hosts.connected(host)).await
+                && host.sudo_rejected_password()
+            {
+                return Ok(());
+            }
+        }
         let reading = Box::pin(self.operations.engine()?.configurations(&record.id));
         if let Ok(Ok(members)) = timeout(DEADLINE * 3, reading).await {
             result.repairable = members.iter().flat_map(|member| &member.drift).any(|drift| drift.repairable);

@@ -30,7 +30,9 @@ async fn sudo_refusals_are_told_apart() {
     let refusal = async |target: Target| {
         let host = stage.console.host(&target).await;
         assert_eq!(say(&host, Command::new(["echo", "in"])).await, "in");
-        host.run(Command::new(["id"]).root()).await.expect_err("no root")
+        let error = host.run(Command::new(["id"]).root()).await.expect_err("no root");
+        assert_eq!(host.sudo_rejected_password(), matches!(error, RemoteError::SudoPasswordWrong { .. }));
+        error
     };
     let password = |user: &str, password: Option<&str>| Target {
         elevation: Elevation::SudoPassword,
