@@ -34,6 +34,15 @@ pub const IDLE_MILLIS: i64 = 30 * 60 * 1000;
 pub const ABSOLUTE_MILLIS: i64 = 12 * 60 * 60 * 1000;
 /// The last request is written down at most this often.
 const SEEN_GRAIN_MILLIS: u64 = 60_000;
+/// Open pages repeat these requests without the user, so they do not postpone the idle timeout.
+const BACKGROUND_PATHS: [&str; 6] = [
+    "/events",
+    "/rpc/channels",
+    "/rpc/cluster_charts",
+    "/rpc/cluster_findings",
+    "/rpc/fleet_findings",
+    "/rpc/list_clusters",
+];
 /// The key of a login in a session's data.
 pub(crate) const KEY: &str = "login";
 /// The key of a login that is halfway; never beside the other one.
@@ -120,7 +129,7 @@ pub async fn load(State(state): State<AppState>, mut request: Request, next: Nex
             .into_response();
     };
     let source = source_in(request.extensions());
-    let counts = request.uri().path() != "/events";
+    let counts = !BACKGROUND_PATHS.contains(&request.uri().path());
     let found = async {
         let (actor, listed) = current(&state.console, &session, &source, counts).await?.unzip();
         let halfway = if actor.is_none() { session.get::<Halfway>(HALFWAY).await.map_err(broken)? } else { None };

@@ -231,8 +231,10 @@ async fn sessions_end_when_idle_and_after_twelve_hours_whatever_happens() {
     assert!(idle.who().await.is_some());
     app.clock.advance(29 * 60 * 1000);
     assert!(idle.who().await.is_some(), "a request counts");
-    app.clock.advance(30 * 60 * 1000 + 1);
-    assert!(idle.who().await.is_none());
+    app.clock.advance(29 * 60 * 1000);
+    assert_eq!(idle.rpc("list_clusters", json!({"filter": "", "page": 1})).await.status(), StatusCode::OK);
+    app.clock.advance(60 * 1000 + 1);
+    assert!(idle.who().await.is_none(), "the reload of an open page does not count");
     let busy = app.logged_in("admin").await;
     for _ in 0..(12 * 60 / 20 - 1) {
         app.clock.advance(20 * 60 * 1000);
