@@ -87,7 +87,7 @@ codes! {
     DrillFailed = "drill_failed", "Restore drill failed";
     DrillOverdue = "drill_overdue", "Restore drill overdue";
     NotRestorable = "not_restorable", "Restore not available";
-    NoBackup = "no_backup", "No backup";
+    NoBackup = "no_backup", "No snapshot schedule";
     Fragmentation = "fragmentation", "Database fragmented";
     Drift = "drift", "Configuration drift";
     VersionIssues = "version_issues", "Known issues in this etcd version";

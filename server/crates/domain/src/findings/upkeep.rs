@@ -112,7 +112,7 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
         let evidence = format!("A snapshot was due at {}. {}", due.to_utc_text(), last());
         findings.push(Finding::new(Code::BackupOverdue, Severity::Critical, evidence));
     } else if !health.scheduled {
-        findings.push(Finding::new(Code::NoBackup, Severity::Advice, format!("No schedule is active. {}", last())));
+        findings.push(Finding::new(Code::NoBackup, Severity::Advice, last()));
     }
     if !health.drill_problem.is_empty() {
         let evidence = format!("The latest restore drill failed: {}", health.drill_problem);
