@@ -54,10 +54,16 @@ pub(super) fn tick(view: &ClusterView, watched: bool, answers_late: bool, dead_v
     }
 }
 
-/// Lengthens a shortened tick so that all `hurried` clusters together are polled at most 400 times per second. Otherwise an
-/// overloaded console would see timeouts everywhere, poll 20 times as often, and never recover.
-pub(super) fn shared_tick(tick: Duration, hurried: usize) -> Duration {
-    tick.max(Duration::from_micros(2500).mul_f64(hurried as f64).min(IDLE))
+/// Lengthens a shortened tick so that all `hurried` clusters together are polled at most 400 times per second, or 50 times in a
+/// large fleet. Otherwise an overloaded console would see timeouts everywhere, poll 20 times as often, and never recover.
+pub(super) fn shared_tick(tick: Duration, hurried: usize, clusters: usize) -> Duration {
+    let per_second = if clusters > LARGE_FLEET { 50.0 } else { 400.0 };
+    tick.max(Duration::from_secs_f64(hurried as f64 / per_second).min(IDLE))
+}
+
+/// How old the member list may get while nothing hints at a change.
+pub(super) fn list_age(clusters: usize) -> Duration {
+    Duration::from_secs(if clusters > LARGE_FLEET { 30 } else { 3 })
 }
 
 /// When a tick that began at `began` is over: at the cluster's own moment, at most half a tick earlier or later. Where something
@@ -79,7 +85,8 @@ pub(super) fn first_poll(index: usize, clusters: usize) -> Duration {
 /// The delay of a cluster's first scrape. A response has about 150 KB, so hundreds at once would delay pages and polls.
 pub(super) fn first_scrape(cluster: &ClusterId, clusters: usize) -> Duration {
     let spread = millis(SCRAPE_ROOM).saturating_mul(clusters.saturating_sub(1) as u64).min(millis(SCRAPE_EVERY));
-    Duration::from_millis(spread * share(cluster) / 1000)
+    // A scrape starts with a poll. Without the shuffle, clusters that are due together would also be polled together.
+    Duration::from_millis(spread * (share(cluster) * 619 % 1000) / 1000)
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -128,8 +135,17 @@ mod tests {
 
     #[test]
     fn many_unhealthy_clusters_share_the_fast_polls() {
-        assert_eq!([1, 50, 5000].map(|hurried| shared_tick(HURRIED, hurried)), [HURRIED, HURRIED, IDLE]);
-        assert_eq!(shared_tick(HURRIED, 800).as_secs_f64().round(), 2.0);
+        assert_eq!([1, 50, 5000].map(|hurried| shared_tick(HURRIED, hurried, 5000)), [HURRIED, WATCHED, IDLE]);
+        assert_eq!([50, 400].map(|hurried| shared_tick(HURRIED, hurried, 400)), [HURRIED, WATCHED]);
+    }
+
+    #[test]
+    fn scrapes_that_are_due_in_the_same_tick_are_spread_over_it() {
+        let clusters =
+            (0..=255).flat_map(|a| (0..8).map(move |b| ClusterId::from_random([a, b, 0, 0, 0, 0, 0, 0, 0, 0])));
+        let due = clusters.filter(|cluster| first_scrape(cluster, 2000) < IDLE);
+        let tenths: BTreeSet<u64> = due.map(|cluster| share(&cluster) / 100).collect();
+        assert_eq!(tenths.len(), 10);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::{
     events::{events, tells_something, term_lags},
     hub::Hub,
     link::Link,
-    pace::{IDLE, LARGE_FLEET, WATCHED, due, shared_tick, tick},
+    pace::{IDLE, LARGE_FLEET, WATCHED, due, list_age, shared_tick, tick},
     recorder::Batch,
     sampler::Sampler,
 };
@@ -40,8 +40,6 @@ const DEADLINE: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_millis(200);
 /// The first view after the start waits for everybody, so that the merely slow are not called lost.
 const FIRST_PATIENCE: Duration = Duration::from_millis(1_100);
-/// How old the member list may get while nothing hints at a change.
-const LIST_AGE: Duration = Duration::from_secs(3);
 /// How long events wait for the term of a new leader. A manually restored cluster can keep the previous term.
 const TERM_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -248,7 +246,7 @@ impl Poller {
 
     /// Asks for the member list if it is time: the leader if it answers, or else whoever has applied most.
     fn ask_for_list(&mut self) {
-        let fresh = self.list.asked.is_some_and(|at| at.elapsed() < LIST_AGE);
+        let fresh = self.list.asked.is_some_and(|at| at.elapsed() < list_age(self.hub.clusters()));
         if self.list.pending || (fresh && !self.list.doubted) {
             return;
         }
@@ -453,7 +451,7 @@ impl Poller {
         let tick = tick(&view, self.watched, late, self.dead_views);
         let usual = if self.watched { WATCHED } else { IDLE };
         self.hurried = (tick < usual).then(|| self.hub.hurried.clone());
-        let tick = shared_tick(tick, self.hurried.as_ref().map_or(0, Arc::strong_count));
+        let tick = shared_tick(tick, self.hurried.as_ref().map_or(0, Arc::strong_count), self.hub.clusters());
         view.tick_millis = u32::try_from(tick.as_millis()).unwrap_or(u32::MAX);
         self.sampler.lock().ring.note(&view);
         self.tell(view, taken_at);
