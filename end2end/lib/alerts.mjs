@@ -53,12 +53,14 @@ export async function alertDelivery(numbers = [1, 2, 3]) {
     }
   });
   const all = [...seconds.alone, ...seconds.withDead];
+  // The repeated outages also cause frequent elections, which is a separate incident.
+  const fired = received.filter((body) => body.status === "firing" && body.alert.finding.code !== "frequent_elections");
   return [
     { name: "power loss to webhook, p95", unit: "s", value: quantile(all, 0.95), goal: 15, samples: all.length },
     {
       name: "power loss to webhook with a dead channel, median", unit: "s", value: median(seconds.withDead), goal: 15,
       samples: seconds.withDead.length, baseline_name: "no dead channel", baseline: median(seconds.alone) ?? null,
     },
-    { name: "notifications per power loss", unit: "", value: received.filter((body) => body.status === "firing").length / ROUNDS, goal: 1 },
+    { name: "notifications per power loss", unit: "", value: fired.length / ROUNDS, goal: 1 },
   ];
 }
