@@ -27,7 +27,7 @@ fn notifications(receiver: &Receiver) -> Vec<String> {
     receiver.bodies().iter().map(summary).collect()
 }
 
-async fn finding(cluster: &Cluster, code: &str) -> Option<Value> {
+pub(super) async fn finding(cluster: &Cluster, code: &str) -> Option<Value> {
     let all = cluster.site.app.get(&format!("/clusters/{}/findings", cluster.id)).await;
     all.as_array()
         .expect("findings")
@@ -111,4 +111,34 @@ async fn soak_disks_certificates_and_drift_are_inspected() {
     assert!(text(&drift["evidence"]).contains(&format!("{} (enabled)", host.name)), "{drift}");
     app.done(&app.start_operation(&text(&drift["fix"]), json!({"cluster": cluster.id})).await, PATIENCE).await;
     until(PATIENCE, "the drift is gone", async || finding(&cluster, "drift").await.is_none()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_an_adopted_cluster_with_tls_and_authentication_has_charts_and_reports_frequent_elections() {
+    let cluster = Cluster::adopted("env-tls+fast+login", 3, 3).await;
+    let receiver = add_webhook(&cluster).await;
+    let site = &cluster.site;
+    let history = async || site.app.get(&format!("/clusters/{}/metrics?range=1h", cluster.id)).await;
+    until(PATIENCE, "each member has an fsync sample", async || {
+        site.etcdctl(0, "put key value").await;
+        let sampled = |series: &&Value| series["values"].as_array().unwrap().iter().any(Value::is_number);
+        let all = history().await["series"].as_array().unwrap().clone();
+        all.iter().filter(|series| series["metric"] == "wal_fsync_p99_seconds").filter(sampled).count() == 3
+    })
+    .await;
+
+    for _ in 0..4 {
+        let view = cluster.view().await;
+        let members = view["members"].as_array().unwrap();
+        let id = |host: usize| {
+            let name = site.lab.hosts()[host % 3].name.replace("lab", "node");
+            text(&members.iter().find(|member| member["name"] == name).unwrap()["id"])
+        };
+        let from = (0..3).find(|host| view["leader"] == id(*host)).unwrap();
+        let to = id(from + 1);
+        site.etcdctl(from, &format!("move-leader {to}")).await;
+        until(PATIENCE, "the console sees the new leader", async || cluster.view().await["leader"] == to).await;
+    }
+    let elections = |notification: &String| notification.ends_with(" frequent_elections");
+    until(PATIENCE, "the webhook is called", async || notifications(&receiver).iter().any(elections)).await;
 }

@@ -1,10 +1,10 @@
 //! Compaction, defragmentation, and the NOSPACE and CORRUPT alarms, on adopted clusters with a 16 MiB quota.
 
-use super::{PATIENCE, cluster::Cluster, crash::sigkill_in_every_step};
+use super::{PATIENCE, alerts::finding, cluster::Cluster, crash::sigkill_in_every_step};
 use quorate_testkit::{
     app::text,
     etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
-    until::until,
+    until::{until, until_some},
 };
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -63,6 +63,12 @@ impl Cluster {
             .await;
     }
 
+    /// Runs the operation that the finding links to.
+    async fn fix(&self, code: &str) {
+        let found = until_some(PATIENCE, "the finding appears", async || finding(self, code).await).await;
+        self.run(&text(&found["fix"]), self.alone()).await;
+    }
+
     async fn etcd_status(&self, host: usize) -> Value {
         let json = self.site.etcdctl(host, "endpoint status -w json").await;
         serde_json::from_str::<Value>(&json).expect("JSON")[0]["Status"].clone()
@@ -119,7 +125,7 @@ async fn maintain(layout: &str) {
     cluster.assert_writable_and_intact(3 << 20).await;
 
     cluster.fill_to_alarm().await;
-    cluster.run("reclaim_space", cluster.alone()).await;
+    cluster.fix("no_space").await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
     // An idle cluster at its compact revision, where the restarted victim has no cached hash.
@@ -142,7 +148,7 @@ async fn maintain(layout: &str) {
             site.etcdctl(host, &format!("move-leader {}", text(&differing[0]["id"]))).await;
         }
     }
-    cluster.run("repair_corruption", cluster.alone()).await;
+    cluster.fix("corrupt").await;
     cluster.assert_writable_and_intact(3 << 20).await;
     site.lab.exec(&site.lab.hosts()[VICTIM], &format!("grep -qa {ALTERED} {data_dir}/aside-*/member/snap/db")).await;
     site.lab.exec(&site.lab.hosts()[VICTIM], "systemctl is-enabled etcd").await;
