@@ -5,7 +5,7 @@
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { Api, TOP, addUser, cli, sessionCookie, startConsole, until } from "../lib/console.mjs";
 import { etcdBinaries, run } from "../lib/etcd.mjs";
@@ -67,6 +67,31 @@ async function snapshot(cluster, body) {
   const { id } = await api.post(`/clusters/${cluster}/snapshots`, body);
   await until("a verified snapshot", 60, async () => (await api.get(`/snapshots/${id}`)).content);
   return id;
+}
+
+async function importCa(cluster) {
+  const [certificate, key] = [`${scratch}/ca.crt`, `${scratch}/ca.key`];
+  run("openssl", [
+    "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "3650", "-subj", "/CN=orders CA",
+    "-addext", "keyUsage=critical,keyCertSign", "-out", certificate, "-keyout", key,
+  ]);
+  await api.call("PUT", `/clusters/${cluster}/ca`, { certificate: readFileSync(certificate, "utf8"), key: readFileSync(key, "utf8") });
+  return readFileSync(certificate, "utf8");
+}
+
+async function addWebhook() {
+  const webhook = { address: `${ADDRESS}:21080`, path: "/hooks/recorded", signing_secret: "recorded signing secret" };
+  // No cluster has this label, so the channel's queue stays empty.
+  const request = { name: "pager", kind: "webhook", url: `http://${webhook.address}${webhook.path}`, labels: ["env=none"] };
+  const { id } = await api.post("/notification-channels", { ...request, signing_secret: webhook.signing_secret });
+  return { id, ...webhook };
+}
+
+/** The points of the last hour as `[metric, member, time, value]`. */
+async function metricPoints(cluster) {
+  const { from, step_seconds: step, series } = await api.get(`/clusters/${cluster}/metrics`);
+  const points = series.flatMap(({ metric, member, values }) => values.map((value, index) => [metric, member, from + index * step * 1000, value]));
+  return points.filter((point) => point[3] !== null);
 }
 
 /** Starts an operation, lets the console die in it, takes away what the operation needs, and waits until it has paused. */
@@ -135,6 +160,10 @@ try {
   await api.call("PUT", `/users/${viewer}/key-rules`, [{ cluster, prefix: "/app/", read: true }]);
   await api.call("PUT", `/clusters/${cluster}/labels`, ["env=prod"]);
   await api.post("/credentials", { user: "root", password });
+  await api.call("PUT", `/clusters/${cluster}/finding-settings`, { dismissed: ["no_backup"] });
+  await api.call("PUT", `/clusters/${cluster}/defrag-schedule`, { cron: "0 4 1 1 *" });
+  const [ca, webhook] = [await importCa(cluster), await addWebhook()];
+  await until("metric history", 120, async () => (await metricPoints(cluster)).length > 0, 1000);
 
   const vault = await api.post("/vaults", { name: "encrypted", place: { kind: "local", directory: `${directory}/encrypted` }, ...AGE });
   await api.post(`/clusters/${cluster}/schedules`, { vault: vault.id, cron: "0 3 1 1 *", time_zone: "Europe/Berlin", retention: {}, enabled: false });
@@ -158,7 +187,9 @@ try {
   for (const path of [
     `/audit?limit=200&before=${Number(head.split(":")[1]) + 1}`, "/users", `/users/${viewer}/key-rules`, "/tokens", "/ssh-key", "/hosts", "/vaults", "/snapshots",
     `/clusters/${cluster}/schedules`, `${keys}/undos`, `${keys}/files`, "/console/backups", "/approvals", "/operations", `/operations/${paused}`, `/operations/${install}`,
+    `/clusters/${cluster}/ca`, `/clusters/${cluster}/finding-settings`, `/clusters/${cluster}/defrag-schedule`, "/notification-channels",
   ]) responses[path] = await api.get(path);
+  const points = await metricPoints(cluster);
   delete Object.values(responses)[0].head;
   await server.stop();
 
@@ -171,7 +202,7 @@ try {
     etcd_flags: etcdFlags, etcd_url: etcdUrl, cluster, snapshot: plain,
     console_backup: `${directory}/${readdirSync(directory, { recursive: true }).find((file) => /console-[^/]*\.db$/.test(file))}`,
     key_export: keyExport, key_undo: responses[`${keys}/undos`].find((undo) => undo.before).id,
-    paused_import: paused, paused_install: install, approval, responses, downloads,
+    paused_import: paused, paused_install: install, approval, ca, webhook, metric_points: points, responses, downloads,
   };
   writeFileSync(`${output}/expected.json`, `${JSON.stringify(expected, (name, value) => (NOT_RECORDED.has(name) ? undefined : value), 1)}\n`);
 } finally {

@@ -2,6 +2,7 @@
 
 use super::releases;
 use crate::{second_factor::code, support::App};
+use hmac::{Hmac, Mac};
 use quorate_core::clock::TestClock;
 use quorate_domain::Timestamp;
 use quorate_testkit::{
@@ -42,10 +43,24 @@ struct Expected {
     paused_import: String,
     paused_install: String,
     approval: String,
+    /// The cluster's CA certificate. This field and the next two exist from release 0.2.0 on.
+    ca: Option<String>,
+    webhook: Option<Webhook>,
+    /// `[metric, member, time, value]`
+    #[serde(default)]
+    metric_points: Vec<Value>,
     /// JSON responses by path.
     responses: BTreeMap<String, Value>,
     /// SHA-256 of downloads by path.
     downloads: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+struct Webhook {
+    id: String,
+    address: String,
+    path: String,
+    signing_secret: String,
 }
 
 fn run(command: &mut Command) -> String {
@@ -128,6 +143,49 @@ impl Opened {
         }
     }
 
+    async fn assert_metric_history_unchanged(&self) {
+        let history = self.get(&format!("/clusters/{}/metrics", self.expected.cluster)).await;
+        let (from, step) = (history["from"].as_i64().unwrap(), history["step_seconds"].as_i64().unwrap() * 1000);
+        let mut points = Vec::new();
+        for series in history["series"].as_array().unwrap() {
+            let values = (0..).zip(series["values"].as_array().unwrap()).filter(|(_, value)| !value.is_null());
+            points.extend(
+                values.map(|(i, value)| json!([series["metric"], series["member"], from + i * step, value.as_f64()])),
+            );
+        }
+        // JavaScript wrote whole numbers without a fraction.
+        let expected =
+            self.expected.metric_points.iter().map(|point| json!([point[0], point[1], point[2], point[3].as_f64()]));
+        assert_eq!(points, expected.collect::<Vec<_>>());
+    }
+
+    async fn assert_ca_issues_certificates(&self) {
+        let Some(ca) = &self.expected.ca else { return };
+        let path = format!("/clusters/{}/client-certificates", self.expected.cluster);
+        let issued = self.call(&self.expected.token, Method::POST, &path, json!({"name": "app"})).await;
+        let (ca_file, certificate) = (self.scratch.path().join("ca.crt"), self.scratch.path().join("app.crt"));
+        fs::write(&ca_file, ca).unwrap();
+        fs::write(&certificate, issued["certificate"].as_str().unwrap()).unwrap();
+        run(Command::new("openssl").args(["verify", "-no_check_time", "-CAfile"]).arg(ca_file).arg(certificate));
+    }
+
+    async fn assert_webhook_delivers(&self) {
+        let Some(webhook) = &self.expected.webhook else { return };
+        let (sender, mut requests) = tokio::sync::mpsc::unbounded_channel();
+        let receive = async move |headers: http::HeaderMap, body: String| sender.send((headers, body)).unwrap();
+        let router = axum::Router::new().route(&webhook.path, axum::routing::post(receive));
+        let listener = tokio::net::TcpListener::bind(&webhook.address).await.unwrap();
+        let server = tokio::spawn(axum::serve(listener, router).into_future());
+        self.post(&format!("/notification-channels/{}/test", webhook.id)).await;
+        server.abort();
+
+        let (headers, body) = requests.try_recv().unwrap();
+        let (time, signature) = headers["quorate-signature"].to_str().unwrap().split_once(",v1=").unwrap();
+        let mac = Hmac::<Sha256>::new_from_slice(webhook.signing_secret.as_bytes()).unwrap();
+        let expected = mac.chain_update(format!("{}.{body}", time.strip_prefix("t=").unwrap())).finalize();
+        assert_eq!(signature, format!("{:x}", expected.into_bytes()));
+    }
+
     async fn assert_login_with_second_factor(&self) {
         let browser = self.app.browser();
         let step: Value = browser.log_in("operator", &self.expected.password).await.json().await.unwrap();
@@ -199,10 +257,13 @@ async fn the_data_directory_of_every_release_opens_intact() {
     for release in releases() {
         let opened = Opened::new(&release).await;
         opened.assert_records_unchanged().await;
+        opened.assert_metric_history_unchanged().await;
         opened.assert_login_with_second_factor().await;
         opened.assert_console_backup_restores();
         let _etcd = opened.start_etcd().await;
         opened.assert_pending_work_completes().await;
+        opened.assert_ca_issues_certificates().await;
+        opened.assert_webhook_delivers().await;
         let verdict = opened.get(&format!("/audit/verify?anchor={}", opened.expected.audit_head)).await;
         assert_eq!(verdict["finding"], "whole", "{verdict}");
     }
