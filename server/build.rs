@@ -14,9 +14,8 @@ const WASM: &str = "wasm32-unknown-unknown";
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let top = Path::new(&variable("CARGO_MANIFEST_DIR")).join("..");
-    // Set by `.cargo/config.toml`. Hydration fails unless the server and the WebAssembly agree on it.
-    let configured = env::var_os("CARGO_CFG_ERASE_COMPONENTS").is_some();
-    match if configured { prebuilt_site(&top) } else { build_site(&top) } {
+    let prebuilt = env::var_os("QUORATE_PREBUILT_SITE").is_some();
+    match if prebuilt { prebuilt_site(&top) } else { build_site(&top) } {
         Ok(site) => println!("cargo::rustc-env=QUORATE_SITE={}", site.display()),
         Err(message) => println!("cargo::error={message}"),
     }
@@ -47,15 +46,17 @@ fn build_site(top: &Path) -> Result<PathBuf, String> {
     }
     let out = PathBuf::from(variable("OUT_DIR"));
     let (target, site) = (out.join("target"), out.join("site"));
+    // Hydration fails unless the server and the WebAssembly agree on this flag.
+    let flags = if env::var_os("CARGO_CFG_ERASE_COMPONENTS").is_some() { "--cfg=erase_components" } else { "" };
     let cargo = |args: &[&str]| {
         let mut command = Command::new(variable("CARGO"));
-        // The outer build has locked its own directories, and its flags are for the server's platform.
+        // The outer build has locked its own directories, and its other flags are for the server's platform.
         command.env("CARGO_TARGET_DIR", &target).env("CARGO_BUILD_BUILD_DIR", &target);
-        command.env("CARGO_ENCODED_RUSTFLAGS", "").env_remove("CARGO_BUILD_TARGET");
+        command.env("CARGO_ENCODED_RUSTFLAGS", flags).env_remove("CARGO_BUILD_TARGET");
         command.current_dir(top).arg("--locked").args(args);
         command
     };
-    let profile = if variable("PROFILE") == "release" { "wasm-release" } else { "wasm-dev" };
+    let profile = "wasm-dev";
     run(&mut cargo(&["build", "--package", "quorate-frontend", "--target", WASM, "--profile", profile]))?;
     let wasm = target.join(WASM).join(profile).join("quorate_frontend.wasm");
     run(cargo(&["run", "--package", "quorate-bundle", "--"]).arg("--wasm").arg(wasm).arg("--site").arg(&site))?;

@@ -24,12 +24,11 @@ case $1 in
     lab_is_free_for "$OWNER"
     step 1 "Installing system packages"
     end2end/setup/packages.sh build lab node
-    step 2 "Building the console and the host image (10 to 15 minutes on two cores the first time)"
+    step 2 "Building the console and the host image (about 10 minutes on two cores the first time)"
     # The build has long stretches on one core, which leave room for the image.
     lab "$OWNER" setup &
     image=$!
-    # Incremental state and debug information only help somebody who edits the code, and slow down the first build.
-    CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false} end2end/setup/build.sh
+    end2end/setup/build.sh
     wait "$image"
     step 3 "Starting seven hosts"
     lab_up "$OWNER" 7

@@ -2,17 +2,14 @@
 # build.sh [release|bench|tests] - everything that runs: browser half, site folder, the quorate binary (which embeds the site).
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+release=(--release --config server/package/profile.toml --features jemalloc)
 case ${1:-} in
-  release) optimised=(--release) ;;
-  # With the programs that benchmarks fill and ask etcd by, in one go: apart they would have dependencies compiled twice.
-  bench) optimised=(--release --examples) ;;
-  *) optimised=() ;;
+  release) optimised=("${release[@]}") profile=wasm-release bundle=() ;;
+  # Built together with the benchmarks' example programs, so that dependencies are compiled once.
+  bench) optimised=("${release[@]}" --examples) profile=wasm-release bundle=() ;;
+  tests) optimised=() profile=wasm-dev bundle=(--quick) ;;
+  *) optimised=() profile=wasm-quick bundle=(--quick) ;;
 esac
-if [[ ${#optimised[@]} -gt 0 ]]; then
-  profile=wasm-release bundle=() features=()
-else
-  profile=wasm-dev bundle=(--quick) features=(--no-default-features)
-fi
 frontend=(build -p quorate-frontend --target wasm32-unknown-unknown --profile "$profile")
 folder=target
 
@@ -34,11 +31,11 @@ bundle+=(--wasm "$folder/wasm32-unknown-unknown/$profile/quorate_frontend.wasm")
 # Without -p: features are then resolved for all default members, so that these builds share what they compile.
 if [[ ${1:-} = tests ]]; then
   # Tests turn on more features of dependencies. Naming an example turns them on here too, so that nothing is compiled twice.
-  cargo build --bin quorate-bundle --example seed
+  cargo build --profile test --bin quorate-bundle --example seed
   target/debug/quorate-bundle "${bundle[@]}"
   cargo nextest run --no-run
 else
-  cargo build --bin quorate-bundle "${features[@]}"
+  cargo build --bin quorate-bundle
   target/debug/quorate-bundle "${bundle[@]}"
-  cargo build "${optimised[@]}" --bin quorate "${features[@]}"
+  cargo build "${optimised[@]}" --bin quorate
 fi

@@ -366,9 +366,7 @@ fn action_of(message: &LiveMessage) -> Action {
 }
 
 fn answer(follow: Follow) -> Response {
-    let open = metrics::gauge!("quorate_event_streams");
-    open.increment(1.0);
-    let counted = Counted(open);
+    let counted = crate::metrics::OpenStream::new();
     let events = stream::unfold((follow, counted), |(mut follow, counted)| async move {
         let told = follow.next().await?;
         let event = follow.delta(&told).unwrap_or_else(|| event(&told));
@@ -399,14 +397,6 @@ fn sse(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -
     // nginx would hold events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", http::HeaderValue::from_static("no"));
     response
-}
-
-struct Counted(metrics::Gauge);
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.0.decrement(1.0);
-    }
 }
 
 fn event(told: &Told) -> Event {

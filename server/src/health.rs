@@ -8,14 +8,12 @@ use crate::{
 };
 use axum::{
     extract::{Request, State},
-    middleware::Next,
     response::{IntoResponse, Response},
 };
 use http::{StatusCode, header};
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use quorate_core::permit::act;
-use quorate_domain::{Problem, ProblemKind, Scope};
-use std::{sync::OnceLock, time::Duration};
+use quorate_domain::Scope;
+use std::time::Duration;
 
 /// The process answers.
 pub async fn healthz() -> &'static str {
@@ -43,28 +41,7 @@ pub async fn metrics(State(state): State<AppState>, request: Request) -> Result<
         let actor = caller::bearer(&state, &headers, &source).await?;
         Some(state.console.auth.permit::<act::ViewClusters>(&actor, Scope::Global).await?)
     };
-    let own = recorder().map(PrometheusHandle::render);
-    let own = own.ok_or_else(|| Problem::new(ProblemKind::Unavailable, "Metrics are not recorded"))?;
-    let text = own + &state.console.exposition(permit.as_ref())?;
+    let server_metrics = crate::metrics::metrics().render();
+    let text = server_metrics + &state.console.exposition(permit.as_ref())?;
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
-}
-
-/// The process's one recorder, installed on first use.
-pub fn recorder() -> Option<&'static PrometheusHandle> {
-    static RECORDER: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
-    RECORDER.get_or_init(|| PrometheusBuilder::new().install_recorder().ok()).as_ref()
-}
-
-/// Counts requests. Paths are not labels: ids would make their number endless.
-pub async fn count(request: Request, next: Next) -> Response {
-    let part = match request.uri().path().split('/').nth(1) {
-        Some("api") => "api",
-        Some("rpc") => "rpc",
-        Some("events") => "events",
-        _ => "page",
-    };
-    let response = next.run(request).await;
-    let status = response.status().as_str().to_owned();
-    metrics::counter!("quorate_http_requests_total", "part" => part, "status" => status).increment(1);
-    response
 }

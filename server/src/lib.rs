@@ -10,6 +10,7 @@ pub mod cli;
 pub mod events;
 pub mod health;
 pub mod http;
+mod metrics;
 pub mod pages;
 pub mod router;
 pub mod serve;

@@ -78,7 +78,7 @@ pub fn build(state: &AppState) -> Router {
         .layer(middleware::from_fn(api_problems))
         .layer(middleware::from_fn_with_state(state.site.clone(), peer::check))
         .layer(middleware::from_fn_with_state(https, headers::add))
-        .layer(middleware::from_fn(health::count))
+        .layer(middleware::from_fn(crate::metrics::count_request))
         .layer(middleware::from_fn(log))
 }
 

@@ -218,7 +218,6 @@ pub async fn run(
     settings: &Settings,
     stop: CancellationToken,
 ) -> Result<(), StartError> {
-    let _ = crate::health::recorder();
     let url = settings.public_url();
     let listener = dress(listener, &console, settings, &stop)?;
     let trusted = settings.trusted_proxy.clone().into();

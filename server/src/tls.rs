@@ -219,7 +219,7 @@ impl Certificates {
 
     fn remind(&self, console: &Console) {
         let facts = &self.current().facts;
-        metrics::gauge!("quorate_tls_not_after_seconds").set(facts.not_after.0 as f64 / 1000.0);
+        crate::metrics::metrics().tls_not_after = Some(facts.not_after.0 as f64 / 1000.0);
         let until = facts.not_after.to_utc_text();
         if facts.not_after <= console.now() {
             tracing::error!(until, "the TLS certificate has EXPIRED and is still being served; replace it");

@@ -31,6 +31,7 @@ mod key;
 mod key_files;
 mod key_rules;
 mod key_undo;
+mod migrations;
 mod notifications;
 mod operations;
 mod pki;
@@ -69,6 +70,7 @@ pub use identities::IdentityRow;
 pub use key::MasterKey;
 pub use key_files::{KeptKeyFile, UPLOADED};
 pub use key_undo::{KeptChange, KeptValue};
+pub use migrations::MIGRATOR;
 pub use operations::{
     NewOperation, OperationRow,
     output::{LINE_MAX, NewOutput, STEP_OUTPUT_MAX},

@@ -2,14 +2,16 @@
 //! and the master key was proved right before anything else is done. Writing lives in `tx`.
 
 use crate::{
-    MasterKey, Result, StoreError, Tx, data_dir, rotate,
+    MasterKey, Result, StoreError, Tx, data_dir,
+    migrations::MIGRATOR,
+    rotate,
     seal::{Place, Sealed, Sealer},
     tx::{Db, Query},
 };
 use secrecy::SecretString;
 use sqlx::{
     ConnectOptions, Executor, Row, SqliteConnection, SqlitePool,
-    migrate::{MigrateError, Migrator},
+    migrate::MigrateError,
     sqlite::{
         SqliteAutoVacuum, SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, SqliteRow, SqliteSynchronous,
     },
@@ -20,8 +22,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-
-static MIGRATOR: Migrator = sqlx::migrate!("../../../migrations");
 
 /// How long a statement waits for another process that writes.
 const BUSY: Duration = Duration::from_secs(5);

@@ -9,12 +9,12 @@ use quorate_domain::{
     users::{UserKind, UserState},
     wide::Wide,
 };
-use quorate_store::{DATABASE_FILE, MasterKey, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, UserRow};
-use sqlx::{Connection, SqliteConnection, migrate::Migrator, sqlite::SqliteConnectOptions};
+use quorate_store::{
+    DATABASE_FILE, MIGRATOR, MasterKey, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, UserRow,
+};
+use sqlx::{Connection, SqliteConnection, sqlite::SqliteConnectOptions};
 use std::path::Path;
 use tempfile::TempDir;
-
-static MIGRATOR: Migrator = sqlx::migrate!("../../../migrations");
 
 pub struct Fixture {
     pub dir: TempDir,
